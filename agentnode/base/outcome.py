@@ -7,6 +7,7 @@ import traceback
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import cast
 
 import coord.client
 from agentnode.base.prerequisites import NOTHING, Prerequisites

@@ -21,6 +21,7 @@ from coord.core.kv.reads import KvRangeReply
 from coord.core.kv.transactions import KvTxnReply
 from coord.core.kv.writes import KvDeleteReply, KvPutReply
 from coord.core.locks.commands import LockReply
+from coord.core.schedules.commands import ScheduledWorkflow
 from coord.core.sessions.commands import SessionKept, SessionOpened
 from coord.core.tasks.attempts.leases import ItemOutcome
 from coord.core.tasks.commands.claim import Claimed
@@ -103,7 +104,8 @@ def test_every_reply_of_a_domain_has_a_number() -> None:
             for name, one in vars(import_module(module)).items()
             if isinstance(one, type) and one.__module__ == module and not name.startswith("_")
         }
-        made = {one for one in own if issubclass(one, tuple)} - {Matched, WaitingClaim}
+        others = {Matched, WaitingClaim, ScheduledWorkflow}  # the last is part of a command
+        made = {one for one in own if issubclass(one, tuple)} - others
         assert made == numbered - shared, domain.name
 
 

@@ -69,7 +69,12 @@ def test_every_file_belongs_to_exactly_one_group(clone: Path, arguments) -> None
 
 @pytest.mark.parametrize(
     ("path", "group"),
-    [("tests/e2e", "clusters"), ("tests", "services"), ("tests/golden", "computing")],
+    [
+        ("tests/e2e", "clusters"),
+        ("tests", "services"),
+        ("tests/golden", "computing"),
+        ("tests/adapters", "adapters"),
+    ],
 )
 def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str) -> None:
     done = run(clone, failing=path)
@@ -83,7 +88,7 @@ async def test_sigterm_interrupts_every_group(clone: Path) -> None:
         clone / "scripts" / "test", stdout=subprocess.PIPE
     )
     try:
-        await eventually(lambda: len(list(clone.glob("running-*"))) == 3, 60)
+        await eventually(lambda: len(list(clone.glob("running-*"))) == 4, 60)
     finally:
         script.terminate()
     said, _ = await script.communicate()
