@@ -30,24 +30,17 @@ nav:
           - guides/agents.md
           - guides/workers.md
           - guides/values.md
-          - guides/history.md
-          - guides/schedules.md
           - guides/large-values.md
           - guides/retries.md
-          - guides/tracing.md
-          - guides/bulk.md
           - guides/steps.md
           - guides/side-effects.md
           - guides/waits.md
           - guides/children.md
-          - guides/mailboxes.md
           - guides/streaming.md
+          - guides/schedules.md
           - guides/caching.md
-          - guides/web-app.md
           - guides/testing.md
           - guides/deploying.md
-          - guides/any-language.md
-          - guides/http.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md
@@ -59,22 +52,31 @@ nav:
           - guides/workflows.md
           - guides/workflow-files.md
           - guides/workflow-maps.md
-          - guides/board.md
           - guides/workflow-failures.md
           - guides/workflow-cleanup.md
-      - Scheduling:
+      - Messages and shared state:
+          - guides/mailboxes.md
+          - guides/topics.md
+          - guides/board.md
+          - guides/locks.md
+          - guides/watches.md
+          - guides/coordination.md
+      - Routing and limits:
           - guides/scheduling.md
           - guides/rate-limits.md
           - guides/keys.md
           - guides/fairness.md
+      - Inspecting runs:
           - guides/waiting-tasks.md
+          - guides/history.md
+          - guides/tracing.md
+          - guides/bulk.md
       - Clients:
           - guides/cli.md
           - guides/client.md
-          - guides/locks.md
-          - guides/watches.md
-          - guides/topics.md
-          - guides/coordination.md
+          - guides/http.md
+          - guides/web-app.md
+          - guides/any-language.md
       - Examples:
           - guides/examples/README.md
           - guides/examples/report.md
@@ -84,8 +86,8 @@ nav:
           - guides/examples/recommender.md
           - guides/examples/placement.md
           - guides/examples/training.md
-          - guides/examples/saga.md
           - guides/examples/handover.md
+          - guides/examples/saga.md
           - guides/examples/try_confirm_cancel.md
   - Operations:
       - operations/install.md
