@@ -30,6 +30,7 @@ from coord.core.tasks.commands.queues import QueueDeleted, Redriven
 from coord.core.tasks.commands.reports import ItemOutcomes
 from coord.core.tasks.commands.submit import Submitted, TaskChanged
 from coord.core.tasks.records import rank_key, serial_of, serial_of_rank, task_id_of
+from coord.core.topics.publishing import Published
 from coord.core.workflows.operations.common import NodeChanged
 
 SERIALS = st.integers(1, 2**63)
@@ -90,7 +91,14 @@ def test_reply_survives_as_row(reply: Reply) -> None:
 def test_every_reply_of_a_domain_has_a_number() -> None:
     """All named tuples beside its commands are replies, or parts of them. Those of a match are
     never kept: each of its claims keeps a reply of its own."""
-    shared = {ItemOutcome, KeyValue, KvRangeReply, NodeChanged, Recorded}  # defined elsewhere
+    shared = {
+        ItemOutcome,
+        KeyValue,
+        KvRangeReply,
+        NodeChanged,
+        Recorded,
+        Published,
+    }  # defined elsewhere
     assert shared <= {kind.made for domain in DOMAINS for kind in domain.replies.values()}
     for domain in DOMAINS:
         if not domain.commands:
