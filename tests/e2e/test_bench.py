@@ -201,7 +201,7 @@ def test_the_page_of_results_is_made_of_parts_measured_before(tmp_path: Path) ->
     assert done.returncode == 0, done.stdout + done.stderr
     page = (tmp_path / "docs/reference/benchmark-results.md").read_text()
     assert "| 1 caller | coord | 123 |" in page
-    assert "`scripts/bench sustained`" in page
+    assert "`scripts/bench expiry`" in page
     ET.parse(tmp_path / "docs/img/bench-latency.svg")
 
 
