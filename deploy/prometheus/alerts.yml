@@ -53,14 +53,6 @@ groups:
           summary: "The leader changes frequently."
           runbook: docs/operations/alerts.md#coordfrequentleaderchanges
 
-      - alert: CoordSchedulesBlocked
-        expr: max by (job) (coord_schedules_blocked) > 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "The cluster refuses the runs of a schedule."
-          runbook: docs/operations/alerts.md#coordschedulesblocked
-
       - alert: CoordOnHold
         expr: max by (job) (coord_on_hold) == 1
         for: 15m
@@ -215,6 +207,14 @@ groups:
         annotations:
           summary: "Runs of workflow {{ $labels.workflow }} are failing."
           runbook: docs/operations/alerts.md#coordworkflowsfailing
+
+      - alert: CoordSchedulesBlocked
+        expr: max by (job) (coord_schedules_blocked) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster refuses the runs of a schedule."
+          runbook: docs/operations/alerts.md#coordschedulesblocked
 
       - alert: CoordMessagesUnprocessed
         expr: |

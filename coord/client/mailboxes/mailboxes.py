@@ -33,11 +33,13 @@ from coord.pb import mailbox_pb2 as pb
 
 OPEN = ClientMethod(SERVICE + "Open", pb.OpenMailboxRequest, pb.OpenMailboxResponse)
 GET_REPLY = ClientMethod(SERVICE + "GetReply", pb.GetReplyRequest, pb.GetReplyResponse)
-LIST = ClientMethod(SERVICE + "List", pb.ListMailboxesRequest, pb.ListMailboxesResponse, alone=True)
+LIST_MAILBOXES = ClientMethod(
+    SERVICE + "List", pb.ListMailboxesRequest, pb.ListMailboxesResponse, alone=True
+)
 SET_MEMBER = ClientMethod(
     SERVICE + "SetMember", pb.SetGroupMemberRequest, pb.SetGroupMemberResponse
 )
-LIST_MEMBERS = ClientMethod(
+LIST_GROUP = ClientMethod(
     SERVICE + "ListMembers", pb.ListGroupMembersRequest, pb.ListGroupMembersResponse
 )
 SET_AGENT = ClientMethod(
@@ -183,7 +185,7 @@ class Mailboxes:
     ) -> builtins.list[str]:
         """Return the mailboxes of a group, sorted by name."""
         request = pb.ListGroupMembersRequest(group=group)
-        return [*(await self._core.read(LIST_MEMBERS, request, timeout_ms, stale=stale)).mailboxes]
+        return [*(await self._core.read(LIST_GROUP, request, timeout_ms, stale=stale)).mailboxes]
 
     async def list(
         self,
@@ -203,7 +205,7 @@ class Mailboxes:
                 limit=_PAGE if limit is None else min(_PAGE, limit - len(found)),
                 after_name=found[-1].name if found else after,
             )
-            page = await self._core.read(LIST, request, timeout_ms, stale=stale)
+            page = await self._core.read(LIST_MAILBOXES, request, timeout_ms, stale=stale)
             found += [
                 MailboxInfo(one.name, one.unread, one.oldest_ms, one.waiting, one.task_id)
                 for one in page.mailboxes

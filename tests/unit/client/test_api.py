@@ -26,6 +26,7 @@ from tests.support.client import fake_cluster
 
 # A stream of tasks has no blocking form: blocking code claims, or runs an `agentnode`.
 ASYNCHRONOUS_ONLY = {"work"}
+BLOCKING_ONLY = {"call_async"}
 PARTS = [name for name in vars(coord.client.Client("127.0.0.1:1")) if not name.startswith("_")]
 
 
@@ -60,7 +61,7 @@ async def test_both_facades_have_the_same_methods_and_signatures() -> None:
             pairs = [(type(getattr(asynchronous, p)), type(getattr(blocking, p))) for p in PARTS]
     for ours, theirs in [*pairs, (async_client.Client, sync.Client)]:
         expected, found = public_methods(ours), public_methods(theirs)
-        assert set(expected) - ASYNCHRONOUS_ONLY == set(found)
+        assert set(expected) - ASYNCHRONOUS_ONLY == set(found) - BLOCKING_ONLY
         for name, signature in expected.items():
             if name in ASYNCHRONOUS_ONLY:
                 continue

@@ -232,7 +232,7 @@ async def test_a_result_with_messages_is_not_cached(cluster) -> None:
 
     cluster.work(agent)
     assert [await is_hit(bill), await is_hit(bill)] == [False, False]
-    assert (await cluster.client.topics.info("mailbox/audit")).messages == 2
+    assert (await cluster.client.topics.get("mailbox/audit")).messages == 2
 
 
 async def test_a_large_result_outlives_its_task(cluster) -> None:
