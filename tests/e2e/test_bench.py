@@ -182,7 +182,7 @@ def test_output_of_running_tasks_is_measured(tmp_path: Path) -> None:
     assert 0 < found["p50_ms"] <= found["p99_ms"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_page_of_results_is_made_of_parts_measured_before(tmp_path: Path) -> None:
     """No part is missing, so nothing is measured."""
     row = Sample("cycle", "1 caller", "coord", 1, {"per_second": 123.0})

@@ -139,6 +139,7 @@ async def test_a_node_that_ends_by_itself_is_noticed(cluster: ClusterUnderTest) 
 
 
 @pytest.mark.parametrize("variant", ["leader", "dead"])
+@pytest.mark.long
 async def test_a_member_is_removed_and_added_again(cluster: ClusterUnderTest, variant: str) -> None:
     async with Client(cluster.endpoints, name="look", use_session=False) as client:
         nemesis = make("members", variant, cluster)

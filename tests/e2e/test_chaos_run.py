@@ -148,8 +148,9 @@ NEEDS_NETNS = pytest.mark.skipif(
 
 @pytest.mark.parametrize(
     "network",
-    [pytest.param("proxy", marks=pytest.mark.long), pytest.param("netns", marks=NEEDS_NETNS)],
+    ["proxy", pytest.param("netns", marks=NEEDS_NETNS)],
 )
+@pytest.mark.long
 def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str) -> None:
     run = ChaosRun(
         tmp_path,
@@ -200,9 +201,10 @@ def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
     ("duration_s", "interval_s"),
     [
         (5, 2),
-        pytest.param(1_800, 60, marks=[pytest.mark.long, pytest.mark.timeout(2_700)]),
+        pytest.param(1_800, 60, marks=pytest.mark.timeout(2_700)),
     ],
 )
+@pytest.mark.long
 def test_no_workflow_is_lost_doubled_or_stuck(
     tmp_path: Path, duration_s: int, interval_s: int
 ) -> None:

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.integration
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_faults_last_for_their_block_and_nothing_is_left() -> None:
     with TestCluster(seed=2) as cluster, Client(cluster.endpoints, use_session=False) as client:
         client.kv.put("k", b"1")

@@ -160,6 +160,7 @@ def test_a_command_under_a_lock_gets_the_token_and_gives_its_exit_code(shell: Sh
     assert shell.json("lock", "list")["locks"] == []
 
 
+@pytest.mark.long
 def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     holder = subprocess.Popen(
         [sys.executable, "-m", "coord.cli", "lock", "acquire", "mine"],
@@ -178,6 +179,7 @@ def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     assert shell.json("lock", "list")["locks"] == []
 
 
+@pytest.mark.long
 def test_one_node_down_status_and_the_rest_go_on(shell: Shell) -> None:
     leader = shell.json("status")["leader"]
     assert shell.cluster("kill", leader).returncode == 0
@@ -212,6 +214,7 @@ def test_leader_transfer(shell: Shell) -> None:
     assert shell.json("leader", "transfer", target)["leader"] == target
 
 
+@pytest.mark.long
 def test_without_a_majority_status_answers_and_the_rest_is_unreachable(shell: Shell) -> None:
     cluster = LocalCluster(shell.directory)
     shell.coord("kv", "put", "kept", "1")

@@ -177,6 +177,7 @@ async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalClust
             await client.kv.put("after", b"1")
 
 
+@pytest.mark.long
 async def test_changes_that_are_not_possible_are_refused(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -119,7 +119,7 @@ def test_two_nodes_never_share_a_data_directory(cluster: LocalCluster) -> None:
     assert cluster.pids == pids
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_directory_without_vote_or_identity_or_of_another_node_is_refused(
     cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:

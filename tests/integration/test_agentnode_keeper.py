@@ -130,7 +130,7 @@ async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
             assert (one.state, one.lost_leases) == (TaskState.COMPLETED, 0), one
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_killed_keeper_is_started_again_and_no_lease_is_lost_meanwhile(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:

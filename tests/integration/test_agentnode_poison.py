@@ -102,7 +102,7 @@ async def test_a_poison_task_dies_alone(tmp_path: Path, count: int) -> None:
     assert "was killed by signal 9" in told.summary
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_task_that_is_run_apart_can_be_cancelled(tmp_path: Path) -> None:
     (tmp_path / "handlers.py").write_text(HANDLERS)
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()

@@ -288,7 +288,7 @@ async def test_refused_claim_is_exit_code_1(endpoints: str, folder: Path, run: l
         assert "Traceback" not in process.log
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_task_waits_for_a_worker_that_has_its_handler(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:

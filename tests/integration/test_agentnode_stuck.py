@@ -34,7 +34,7 @@ def quick(_: object) -> str:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_stuck_slots_are_shown_and_the_worker_is_started_anew(tmp_path: Path) -> None:
     (tmp_path / "handlers.py").write_text(HANDLERS)
     queue = f"q-{uuid.uuid4().hex[:8]}"

@@ -116,7 +116,7 @@ async def test_ten_thousand_waiters_whose_session_ends_at_once() -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.slow
+@pytest.mark.long
 async def test_ten_thousand_waiters_whose_client_is_killed() -> None:
     """All leave the queue, by proposals of which few are under way at a time."""
     async with local_node() as node, writing(node) as writer:

@@ -97,7 +97,7 @@ def address(node_id: str) -> tuple[str, str, str]:
     return f"{node_id}={peer},{client}", peer, client
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_log_of_large_values_becomes_a_snapshot_that_others_take(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

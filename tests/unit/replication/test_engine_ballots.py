@@ -16,6 +16,7 @@ CLUSTERS = ((3, 1), (5, 2), (7, 3), pytest.param(7, 1, marks=pytest.mark.slow))
 
 @pytest.mark.parametrize(("pace", "worst_s"), [(IDLE, 0.3), (BUSY, 0.5)], ids=["idle", "busy"])
 @pytest.mark.parametrize(("size", "dead"), CLUSTERS)
+@pytest.mark.long
 def test_votes_are_hardly_ever_split(size: int, dead: int, pace: Pace, worst_s: float) -> None:
     """When all asked and stood as they pleased, 4 of 7 busy nodes needed another election in 62 of
     150 cases, and 3 of 5 took up to 2.4 s."""

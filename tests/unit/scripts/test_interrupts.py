@@ -88,7 +88,7 @@ def test_without_a_handler_it_would_be_ignored() -> None:
     ],
     ids=lambda words: " ".join(words[1:3]),
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_background_job_can_be_interrupted(words: Sequence[str]) -> None:
 
     with background(*(word.format(port=free_port()) for word in words)) as process:
@@ -105,7 +105,7 @@ def test_a_background_job_can_be_interrupted(words: Sequence[str]) -> None:
         assert process.returncode in {0, 1, 2, 3, 130, -signal.SIGINT}, output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_suite_can_be_interrupted(tmp_path: Path) -> None:
     """And its children are not born with SIGINT ignored."""
     (tmp_path / "test_long.py").write_text(

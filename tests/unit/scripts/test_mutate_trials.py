@@ -38,7 +38,7 @@ async def tried(root: Path, *mutants: Mutant, timeout_s: float = 60) -> dict[str
     return {result.mutant.name: result for result in results}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_what_is_caught_and_what_is_not(tmp_path: Path) -> None:
     root = small_tree(tmp_path / "tree")
     before = (root / "coord" / "sum.py").read_bytes()
@@ -56,7 +56,7 @@ async def test_what_is_caught_and_what_is_not(tmp_path: Path) -> None:
     assert (root / "coord" / "sum.py").read_bytes() == before
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_tests_that_never_end_catch_nothing(tmp_path: Path) -> None:
     root = small_tree(tmp_path / "tree")
     hangs = small("hangs", "return a + b", "import time; time.sleep(60); return a + b")

@@ -106,7 +106,7 @@ def test_what_has_no_blocking_form_is_refused() -> None:
         written(NeverBlocking)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_new_part_of_the_async_client_needs_no_other_edit() -> None:
     parts = gen_sync_client.parts_of(Client("127.0.0.1:1")) | {"toys": Toys}
     made = gen_sync_client.generate(Client, parts)

@@ -44,7 +44,7 @@ def test_a_failed_test_shows_its_seed(tmp_path: Path) -> None:
     assert "--cluster-seed=7" in said
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_option_decides(tmp_path: Path) -> None:
     assert "1 failed, 2 passed" in run(tmp_path, "--cluster-seed=0")
 
