@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final, Literal
 from mcp.server import MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
 from mcp.types import ToolAnnotations
-from pydantic import Field
+from pydantic import Field, WithJsonSchema
 
 from coord.client import (
     Client,
@@ -28,7 +28,18 @@ from coord.client import (
 Json = dict[str, Any]
 Kind = Literal["task", "workflow"]
 Id = Annotated[str, Field(min_length=1, description="A task's ID, such as t17, or a workflow's.")]
-Arguments = Annotated[Any, Field(description="The only argument, or an object of several by name.")]
+# Some clients send the value of an untyped parameter as a string, and "false" would approve. The
+# SDK in turn decodes a string that looks like JSON, unless the parameter is `str`. So these
+# parameters list their types, and `_Server` gets their values past the SDK in a tuple.
+_JSON_TYPES: Final = (
+    *({"type": name} for name in ("string", "number", "boolean", "object", "null")),
+    {"type": "array", "items": {}},
+)
+_VALUE_NAMES: Final = ("payload", "input", "value")
+AnyJson = Annotated[Any, WithJsonSchema({"anyOf": list(_JSON_TYPES)})]
+Arguments = Annotated[
+    AnyJson, Field(description="The only argument, or an object of several by name.")
+]
 KindOfId = Annotated[
     Kind | None, Field(description="Needed only for a workflow with an ID like t17.")
 ]
@@ -42,13 +53,33 @@ _INSTRUCTIONS: Final = (
 )
 
 
+class _Server(MCPServer):
+    """Passes the arguments of the tools in `parameters` on exactly. The SDK would drop a misspelled
+    one, so that a search ignored a filter or a task lost its payload."""
+
+    def __init__(self, name: str, **options: Any) -> None:
+        super().__init__(name, **options)
+        self.parameters: dict[str, list[str]] = {}
+
+    async def call_tool(self, name: str, arguments: Json, *args: Any, **options: Any) -> Any:
+        if (known := self.parameters.get(name)) is not None:
+            if unknown := [one for one in arguments if one not in known]:
+                raise ToolError(
+                    f"{name} has no argument {unknown[0]!r}: it takes {', '.join(known) or 'none'}"
+                )
+            arguments = {
+                key: (value,) if key in _VALUE_NAMES else value for key, value in arguments.items()
+            }
+        return await super().call_tool(name, arguments, *args, **options)
+
+
 def create_server(client: Client, *, allow_writes: bool = False) -> Any:
     """Return an `MCPServer` that acts with this client's permissions. It has the tools that start
     or signal work only with `allow_writes`."""
     note = (
         "" if allow_writes else " This server is read-only: `coord mcp --allow-writes` adds more."
     )
-    server = MCPServer(
+    server = _Server(
         "coord",
         instructions=_INSTRUCTIONS + note,
         version=metadata.version("coord-store"),
@@ -58,6 +89,7 @@ def create_server(client: Client, *, allow_writes: bool = False) -> Any:
     reads: list[Any] = [tools.overview, tools.search, tools.wait, tools.explain]
     writes: list[Any] = [tools.submit, tools.start_workflow, tools.signal] if allow_writes else []
     for tool in reads + writes:
+        server.parameters[tool.__name__] = list(inspect.signature(tool).parameters)
         server.add_tool(
             _reporting(tool),
             description=inspect.getdoc(tool),
@@ -72,6 +104,9 @@ def _reporting(tool: Callable[..., Awaitable[Json]]) -> Callable[..., Awaitable[
     @functools.wraps(tool)
     async def call(**arguments: Any) -> Json:
         try:
+            for name in _VALUE_NAMES:
+                if isinstance(arguments.get(name), tuple):
+                    (arguments[name],) = arguments[name]
             return await tool(**arguments)
         except CoordError as error:
             doubt = "" if error.definite else "; the request may still have taken effect"
@@ -164,6 +199,8 @@ class _Tools:
     ) -> tuple[list[Json], str]:
         if queue:
             raise ValueError("workflows have no queue: leave it out")
+        if state not in ("", *(states := [str(one) for one in WorkflowState if one])):
+            raise ValueError(f"a workflow's state is one of {', '.join(states)}")
         found = await self._client.workflows.list(name, limit=limit, before=_revision(cursor))
         runs = [
             _workflow_json(one)
@@ -274,7 +311,7 @@ class _Tools:
         self,
         id: Id,  # noqa: A002
         name: Annotated[str, Field(description="The signal's name, as `explain` shows it.")],
-        value: Any = None,
+        value: AnyJson = None,
         signal_id: Annotated[str, Field(description="Repeating it sends no second signal.")] = "",
         kind: KindOfId = None,
     ) -> Json:

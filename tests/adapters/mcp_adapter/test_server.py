@@ -101,6 +101,23 @@ async def test_a_workflow_is_started_and_signalled(cluster: LocalCluster) -> Non
         assert (await call(assistant, "wait", id="run"))["result"] == ["x", "xx"]
 
 
+async def test_arguments_arrive_exactly_or_are_refused(cluster: LocalCluster) -> None:
+    async with mcp.Client(create_server(cluster.client, allow_writes=True)) as assistant:
+        for tool in (await assistant.list_tools()).tools:  # clients send untyped values as text
+            assert all(
+                {"type", "anyOf"} & set(one) for one in tool.input_schema["properties"].values()
+            )
+        problem = await call(assistant, "submit", queue="q", type="t", args={"a": 1})
+        assert "no argument 'args': it takes queue, type, payload" in problem
+        assert "paused" in await call(
+            assistant, "search", finished=False, kind="workflow", state="x"
+        )
+        payloads = ['{"a": 1}', "null", "false", False, [[1]], {"a": 1}]
+        for payload in payloads:
+            await call(assistant, "submit", queue="q", type="t", payload=payload)
+    assert [json.loads(task.payload) for task in await cluster.client.tasks.list()] == payloads
+
+
 async def test_it_is_read_only_by_default(cluster: LocalCluster) -> None:
     async with mcp.Client(create_server(cluster.client)) as assistant:
         tools = (await assistant.list_tools()).tools
