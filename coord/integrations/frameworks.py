@@ -17,7 +17,7 @@ def requires(extra: str, lowest: Mapping[str, str]) -> Iterator[None]:
     """Guard the imports of an adapter. `lowest` maps each distribution that the extra installs to
     its lowest supported version. An ImportError in the block means that the framework has changed,
     or that one of its own dependencies is missing."""
-    install = f"pip install --upgrade 'coord-store[{extra}]'"
+    install = f"pip install 'coord-store[{extra}]'"
     installed = []
     for name, floor in lowest.items():
         try:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 from importlib import import_module, metadata
+from pathlib import Path
 
 import pytest
 
@@ -45,6 +48,50 @@ def test_a_changed_framework_is_reported_with_its_version() -> None:
     wanted = r"does not work with pytest \d.*no_such_module"
     with pytest.raises(FrameworkError, match=wanted), requires("toy", {"pytest": "1"}):
         import_module("pytest.no_such_module")
+
+
+@pytest.mark.parametrize("extra", ["langgraph", "a2a", "mcp"])
+def test_each_adapter_reports_its_missing_framework(
+    monkeypatch: pytest.MonkeyPatch, extra: str
+) -> None:
+    def missing(name: str) -> str:
+        raise metadata.PackageNotFoundError(name)
+
+    monkeypatch.setattr(metadata, "version", missing)
+    monkeypatch.delitem(sys.modules, f"coord.integrations.{extra}", raising=False)
+    with pytest.raises(
+        FrameworkError, match=rf"not installed: pip install 'coord-store\[{extra}\]'"
+    ):
+        import_module(f"coord.integrations.{extra}")
+
+
+def resolved(requirements: str, *options: str) -> list[str]:
+    command = [sys.executable, "-m", "uv", "pip", "compile", "--no-header", "--no-annotate", "-q"]
+    done = subprocess.run(
+        [*command, "-", *options], input=requirements, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout.split()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("extra", "framework"),
+    [
+        ("langgraph", "langgraph"),
+        ("langgraph", "langgraph-cli[inmem]"),
+        ("a2a", "a2a-sdk"),
+        ("mcp", "mcp"),
+        ("pydantic-ai", "pydantic-ai"),
+        ("openai-agents", "openai-agents"),
+    ],
+)
+def test_an_extra_resolves_next_to_the_latest_release(extra: str, framework: str) -> None:
+    """Needs a package index."""
+    (latest,) = resolved(framework, "--no-deps")
+    project = str(Path(__file__).parents[2] / "pyproject.toml")
+    pinned = f"{framework}=={latest.partition('==')[2]}"
+    assert latest in resolved(pinned, project, "--extra", extra)
 
 
 def test_any_names_survive_a_path() -> None:
