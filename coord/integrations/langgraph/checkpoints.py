@@ -8,9 +8,21 @@ from typing import Any, Final, NamedTuple
 
 import msgpack
 from langgraph.checkpoint.base import WRITES_IDX_MAP, CheckpointTuple, get_checkpoint_metadata
+from langgraph.checkpoint.serde.types import _DeltaSnapshot
 
-from coord.client import Compare, Get, KeyValue, NotFoundError, Put, PutResult, RangeResult
+from coord.client import (
+    Compare,
+    Get,
+    KeyValue,
+    NotFoundError,
+    Put,
+    PutResult,
+    RangeResult,
+    Txn,
+    TxnResult,
+)
 from coord.integrations.keys import names_in, scan
+from coord.integrations.langgraph.batching import Batcher, Offer
 from coord.integrations.langgraph.storage import Record, Storage, Value, decode_value, encode
 
 # In the config of a checkpoint that was read by its ID: the thread's head at that time. LangGraph
@@ -19,6 +31,8 @@ _HEAD_SEEN: Final = "__coord_head"
 # In the config of a subgraph whose parent branches off an earlier checkpoint.
 _REPLAYING: Final = "__pregel_replay_state"
 _READ_TRIES: Final = 5
+# A task's writes do not wait for the upload of a larger checkpoint.
+_BATCHED_BYTES: Final = 256 * 1024
 
 Config = Mapping[str, Any]
 
@@ -48,23 +62,35 @@ class Address(NamedTuple):
 
 
 class Known(NamedTuple):
-    """A stored checkpoint, whose unchanged values its child can take over."""
+    """A stored checkpoint, whose unchanged values its child can take over. `deltas` names the
+    graph's delta channels."""
 
     id: str
     revision: int
     values: dict[str, Value]
     versions: dict[str, Any]
+    deltas: frozenset[str]
+
+    @classmethod
+    def of(cls, checkpoint: Any, metadata: Any, record: Record, revision: int) -> Known:
+        values, versions = checkpoint["channel_values"], dict(checkpoint["channel_versions"])
+        snapshots = [name for name, value in values.items() if isinstance(value, _DeltaSnapshot)]
+        deltas = frozenset([*(metadata.get("counters_since_delta_snapshot") or ()), *snapshots])
+        return cls(checkpoint["id"], revision, record.values, versions, deltas)
 
 
 class Checkpoints:
     """The checkpoints in a storage. `recent` has the last one that this process read or wrote, for
     each thread and namespace."""
 
-    def __init__(self, storage: Storage, serde: Any, recent: dict[tuple[str, str], Known]) -> None:
+    def __init__(
+        self, storage: Storage, serde: Any, recent: dict[tuple[str, str], Known], batcher: Batcher
+    ) -> None:
         self.storage = storage
         self._kv = storage.client.kv
         self._serde = serde
         self._recent = recent
+        self._batcher = batcher
 
     async def get(self, address: Address) -> Any:
         """Return a checkpoint's tuple, or None if there is no such checkpoint."""
@@ -103,12 +129,13 @@ class Checkpoints:
         if any(metadata.get(name) != value for name, value in wanted.items()):
             return None
         checkpoint = await self._loads(record.body)
-        values = {name: await self._loads(value) for name, value in record.values.items()}
-        versions = dict(checkpoint["channel_versions"])
-        self._recent[address[:2]] = Known(address.id, entry.mod_revision, record.values, versions)
+        checkpoint["channel_values"] = {
+            name: await self._loads(value) for name, value in record.values.items()
+        }
+        self._recent[address[:2]] = Known.of(checkpoint, metadata, record, entry.mod_revision)
         return CheckpointTuple(
             config=address.config(),
-            checkpoint={**checkpoint, "channel_values": values},
+            checkpoint=checkpoint,
             metadata=metadata,
             parent_config=address._replace(id=record.parent).config() if record.parent else None,
             pending_writes=await self._writes(address),
@@ -146,7 +173,7 @@ class Checkpoints:
         head_key = self.storage.key("head", *address[:2])
         metadata = get_checkpoint_metadata(config, metadata)
         versions = dict(checkpoint["channel_versions"])
-        expected, known = parent.id, self._recent.pop(address[:2], None)
+        expected, known = parent.id, self._recent.get(address[:2])
         while True:
             compare = [
                 Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)
@@ -163,36 +190,46 @@ class Checkpoints:
                 # The parent still exists, and so do its blobs.
                 parent_key = self.storage.key("checkpoint", *parent)
                 compare.append(Compare.mod_revision(parent_key, "=", known.revision))
-            record = await self._record(parent, checkpoint, metadata, unchanged)
-            changes = [
-                Put(head_key, address.id, prev_kv=True),
-                Put(self.storage.key("checkpoint", *address), encode(record)),
-            ]
-            result = await self.storage.commit(compare, changes, [Get(head_key)])
+            offers: list[Offer] = []
+            try:
+                record = await self._record(parent, checkpoint, metadata, unchanged, offers)
+                changes: list[Put | Txn] = [
+                    Put(head_key, address.id, prev_kv=True),
+                    Put(self.storage.key("checkpoint", *address), encode(record)),
+                    *(Txn((Compare.missing(one.change.key),), (one.change,)) for one in offers),
+                ]
+                result = await self.storage.commit(compare, changes, [Get(head_key)])
+                for offer, response in zip(offers, result.responses[2:], strict=False):
+                    offer.settle(is_saved=isinstance(response, TxnResult) and response.succeeded)
+            finally:
+                for offer in offers:
+                    offer.settle(is_saved=False)
             head = result.responses[0]
             if isinstance(head, PutResult):
-                self._recent[address[:2]] = Known(
-                    address.id, result.revision, record.values, versions
-                )
+                self._recent[address[:2]] = Known.of(checkpoint, metadata, record, result.revision)
                 return record, 1 + (head.prev_kv.version if head.prev_kv else 0)
             assert isinstance(head, RangeResult)
             expected, known = head.kvs[0].value.decode() if head.kvs else "", None
             if not _may_follow(expected, config, checkpoint, metadata):
-                raise ThreadConflictError(
-                    f"thread {address.thread!r} was {'changed' if expected else 'deleted'} by"
-                    " another writer, so this checkpoint was not saved: run the graph again, and"
-                    " give the tasks of a thread one concurrency key"
-                )
+                raise _conflict(address, is_deleted=not expected)
 
     async def _record(
-        self, parent: Address, checkpoint: Any, metadata: Any, unchanged: Mapping[str, Value]
+        self,
+        parent: Address,
+        checkpoint: Any,
+        metadata: Any,
+        unchanged: Mapping[str, Value],
+        offers: list[Offer],
     ) -> Record:
+        """Pack a checkpoint, and add the writes that its transaction should save to `offers`."""
         body = dict(checkpoint)
         given = body.pop("channel_values")
         # Serialize before the first await, while nothing else can change the values.
         dumps = self._serde.dumps_typed
         fresh = {name: dumps(value) for name, value in given.items() if name not in unchanged}
         parts = dumps(body), dumps(metadata)
+        if sum(len(data) for _, data in fresh.values()) <= _BATCHED_BYTES:
+            offers += self._batcher.take(self._group(parent))
         values = {
             name: unchanged.get(name) or await self.storage.pack(parent.thread, fresh[name])
             for name in given
@@ -214,10 +251,11 @@ class Checkpoints:
         )
 
     async def put_writes(
-        self, address: Address, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str
+        self, config: Config, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str
     ) -> None:
         """Add writes to those of a task. They share one key, because a part of them would look like
         the output of a finished task. Errors, interrupts and answers replace earlier ones."""
+        address = Address.of(config)
         key = self.storage.key("writes", *address, task_id)
         rows = {
             WRITES_IDX_MAP.get(channel, index): [
@@ -227,17 +265,44 @@ class Checkpoints:
             ]
             for index, (channel, value) in enumerate(writes)
         }
+        head_key, known = self.storage.key("head", *address[:2]), self._recent.get(address[:2])
+        # Writes to a delta channel are part of every later state, so a stale writer must not add
+        # any. LangGraph saves them before the next checkpoint; other writes may arrive after it.
+        has_delta = known is not None and any(channel in known.deltas for channel, _ in writes)
+        needs_head = has_delta and not _is_branching(config)
+        was_stored = known is not None and known.id == address.id
         merged, revision = rows, 0
+        may_wait = not has_delta and all(index >= 0 for index in rows)
         while True:
             data = encode([[index, *row] for index, row in merged.items()])
-            change = Put(key, encode(await self.storage.pack(address.thread, ("", data))))
-            result = await self.storage.commit([Compare.mod_revision(key, "=", revision)], [change])
+            value = await self.storage.pack(address.thread, ("", data))
+            change = Put(key, encode(value))
+            if (
+                may_wait
+                and not value.blob
+                and await self._batcher.offer(self._group(address), change)
+            ):
+                return
+            compare = [Compare.mod_revision(key, "=", revision)]
+            if needs_head:
+                compare.append(Compare.value(head_key, "=", address.id))
+            elif was_stored:
+                compare.append(Compare.exists(head_key))
+            reads = [Get(key), Get(head_key), Get(self.storage.key("checkpoint", *address))]
+            result = await self.storage.commit(compare, [change], reads)
             if result.succeeded:
                 return
-            entry = await self._kv.get(key)
+            entry, head, record = map(_entry_of, result.responses)
+            is_deleted = was_stored and head is None
+            if is_deleted or (needs_head and record and head and head.value.decode() != address.id):
+                raise _conflict(address, is_deleted=is_deleted)
+            needs_head = needs_head and bool(record and head)  # the checkpoint may be on its way
             stored = {} if entry is None else await self._rows(entry)
             merged = stored | {i: row for i, row in rows.items() if i < 0 or i not in stored}
-            revision = 0 if entry is None else entry.mod_revision
+            revision, may_wait = 0 if entry is None else entry.mod_revision, False
+
+    def _group(self, address: Address) -> tuple[Any, ...]:
+        return self.storage.client, self.storage.fence, address
 
     async def _rows(self, entry: KeyValue) -> dict[int, list[Any]]:
         _, data = await self.storage.unpack(decode_value(entry.value))
@@ -309,6 +374,25 @@ class Checkpoints:
 
     async def _loads(self, value: Value) -> Any:
         return self._serde.loads_typed(await self.storage.unpack(value))
+
+
+def _entry_of(response: object) -> KeyValue | None:
+    assert isinstance(response, RangeResult)
+    return response.kvs[0] if response.kvs else None
+
+
+def _conflict(address: Address, *, is_deleted: bool) -> ThreadConflictError:
+    return ThreadConflictError(
+        f"thread {address.thread!r} was {'deleted' if is_deleted else 'changed'} by another writer,"
+        " so this step was not saved: run the graph again, and give the tasks of a thread one"
+        " concurrency key"
+    )
+
+
+def _is_branching(config: Config) -> bool:
+    """Return whether a run has started from an earlier checkpoint on purpose."""
+    given = config["configurable"]
+    return bool(given.get(_HEAD_SEEN) or (given.get("checkpoint_ns") and given.get(_REPLAYING)))
 
 
 def _may_follow(head: str, config: Config, checkpoint: Any, metadata: Any) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -9,7 +10,14 @@ from typing import Final, NamedTuple
 from coord.client import Compare, Delete, InvalidArgumentError, KeyValue, Put, prefix_end
 from coord.integrations.keys import names_in, scan
 from coord.integrations.langgraph.checkpoints import ThreadConflictError
-from coord.integrations.langgraph.storage import Record, Storage, Value, decode_value, encode
+from coord.integrations.langgraph.storage import (
+    Record,
+    Storage,
+    Value,
+    batches,
+    decode_value,
+    encode,
+)
 
 _KINDS: Final = ("head", "checkpoint", "writes")
 _UPLOAD_GRACE_MS: Final = 600_000
@@ -23,13 +31,17 @@ class Retention(NamedTuple):
     keep: int | None
     max_bytes: int | None
 
-    def is_due(self, number: int, record: Record) -> bool:
+    def is_due(self, number: int, step: int, record: Record, new_bytes: int) -> bool:
         """Return whether to trim after the checkpoint with this number. Trimming reads the whole
-        thread, so it waits until a quarter of either limit has been written."""
-        size = sum(value.size for value in record.parts())
-        intervals = [self.keep, self.max_bytes and self.max_bytes // max(1, size)]
-        limits = [interval for interval in intervals if interval is not None]
-        return bool(limits) and number % max(1, min(limits) // 4) == 0
+        thread, so it waits until a quarter of either limit has been written. `new_bytes` is what
+        this process has added since its last trim, which includes the calls of subgraphs."""
+        # A copy of a thread starts counting again, but its steps continue. The first step is -1.
+        if self.keep and max(number, step + 2) > self.keep and number % max(1, self.keep // 4) == 0:
+            return True
+        if self.max_bytes is None:
+            return False
+        quarter, size = self.max_bytes // 4, sum(value.size for value in record.parts())
+        return new_bytes >= quarter or number % max(1, quarter // max(1, size)) == 0
 
 
 class Thread(NamedTuple):
@@ -172,8 +184,8 @@ async def _sweep(
         # From here on, `Storage.commit` refuses to refer to any of the listed blobs.
         await storage.commit((), [Put(storage.swept_key, b"")])
         garbage -= (await read_thread(storage, thread)).blobs()
-    for name in sorted(garbage):
-        await storage.client.blobs.delete(name)
+    for batch in batches(sorted(garbage)):
+        await asyncio.gather(*map(storage.client.blobs.delete, batch))
 
 
 async def delete_thread(storage: Storage, thread: str, only_if: Sequence[Compare] = ()) -> bool:

@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import base64
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import AIMessage
 from langchain_core.runnables.config import merge_configs
+from langgraph.errors import is_invalid_resume
 from langgraph.types import Command
 from pydantic_core import to_jsonable_python
 
-from agentnode import AsyncTaskContext, PermanentError
+from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from coord.client.durations import Duration
 from coord.integrations.langgraph.saver import CoordSaver
 from coord.integrations.usage import Budgets, charge_usage, check_budgets, rate_limits
@@ -38,6 +39,7 @@ async def run_graph(
     context: Any = None,
     budget: Budgets = None,
     signal: str = "resume",
+    accept: Callable[[Any, Any], bool] | None = None,
     timeout_ms: Duration | None = None,
     stream: bool = True,
 ) -> Any:
@@ -49,6 +51,8 @@ async def run_graph(
 
     An `interrupt` suspends the task until it gets a signal, whose value is the answer. The signal
     is named `signal`, or after the interrupt's ID. WaitTimeoutError is raised after `timeout_ms`.
+    The wait starts again if `accept(question, answer)` is false, or if the answer does not match
+    the interrupt's `response_schema`.
 
     The text of the models' answers and each interrupt go to `ctx.emit`, unless `stream` is false.
     Their token usage is charged to `budget`, and their rate-limit errors raise `Overloaded`.
@@ -88,8 +92,7 @@ async def run_graph(
         answers = {}
         for question in turn["interrupts"]:
             key = f"langgraph/{run.id}/{run.turns}/{question['id']}"
-            event = await ctx.wait_any(signal, question["id"], timeout_ms=timeout_ms, key=key)
-            answers[question["id"]] = event.value
+            answers[question["id"]] = await run.answer(question, key, signal, accept, timeout_ms)
 
 
 def _checked(graph: Any) -> Any:
@@ -121,6 +124,7 @@ class _Usage(BaseCallbackHandler):
     def __init__(self, ctx: AsyncTaskContext, budget: Budgets) -> None:
         self._ctx = ctx
         self._budget = budget
+        self._has_warned = False
 
     def on_llm_end(self, response: Any, **_: Any) -> None:
         # Alternative answers to one prompt each repeat the usage of the whole call.
@@ -128,6 +132,12 @@ class _Usage(BaseCallbackHandler):
         usages = [usage for one in messages if (usage := getattr(one, "usage_metadata", None))]
         for usage in usages or [(response.llm_output or {}).get("token_usage")]:
             charge_usage(self._ctx, self._budget, usage)
+            if not usage and self._budget and not self._has_warned:
+                self._has_warned = True
+                self._ctx.logger.warning(
+                    "a model reported no usage, so nothing was charged: create it with"
+                    " stream_usage=True"
+                )
 
 
 @dataclass
@@ -157,13 +167,38 @@ class _Run:
         if not interrupts:
             form, data = self.graph.checkpointer.serde.dumps_typed(output)
             return {"interrupts": [], "output": [form, base64.b64encode(data).decode()]}
-        questions = [{"id": key, "value": _as_json(one.value)} for key, one in interrupts.items()]
+        questions = [_question(one) for one in interrupts.values()]
         for question in questions if self.stream else ():
             try:
                 self.ctx.emit({"interrupt": question})
             except ValueError:  # too large; the journal has it
                 self.ctx.emit({"interrupt": {"id": question["id"]}})
         return {"interrupts": questions}
+
+    async def answer(
+        self,
+        question: Mapping[str, Any],
+        key: str,
+        signal: str,
+        accept: Callable[[Any, Any], bool] | None,
+        timeout_ms: Duration | None,
+    ) -> Any:
+        """Wait for an acceptable answer to an interrupt."""
+        ignored = 0
+        while True:
+            try:
+                event = await self.ctx.wait_any(
+                    signal, question["id"], timeout_ms=timeout_ms, key=f"{key}/{ignored}"
+                )
+            except WaitTimeoutError:
+                raise WaitTimeoutError(
+                    f"thread {self.thread!r} got no signal {signal!r} in time for its interrupt"
+                    f" {question['value']!r:.200}"
+                ) from None
+            if accept is None or accept(question["value"], event.value):
+                return event.value
+            self.ctx.logger.warning("answer ignored: `accept` rejected it", thread=self.thread)
+            ignored += 1
 
     async def _has_begun(self) -> bool:
         """Return whether the thread has this run's input. Raises if it has moved on since."""
@@ -182,7 +217,8 @@ class _Run:
         raise PermanentError(
             f"thread {self.thread!r} was {'deleted' if latest is None else 'continued'} by another"
             " run while this one was unfinished: give the tasks of a thread one concurrency key,"
-            " with strategy='ordered'"
+            " with strategy='ordered' (the options of @agent.task apply only to the function's own"
+            " submit, not to the CLI, HTTP or MCP)"
         )
 
     async def _resume(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
@@ -198,7 +234,15 @@ class _Run:
                 return output, interrupts
             pending = set(interrupts)
         wanted = {key: answer for key, answer in answers.items() if key in pending}
-        return await self._invoke(Command(resume=wanted) if wanted else None)
+        try:
+            return await self._invoke(Command(resume=wanted) if wanted else None)
+        except ValueError as error:
+            if not is_invalid_resume(error):
+                raise
+            self.ctx.logger.warning(
+                "answer ignored: it does not match response_schema", thread=self.thread
+            )
+        return await self._invoke(None)  # LangGraph has not saved it, and asks again
 
     async def _invoke(self, given: Any) -> tuple[Any, dict[str, Any]]:
         """Run the graph until it stops. Return its output, and its interrupts by ID."""
@@ -208,6 +252,7 @@ class _Run:
             merge_configs(self.config, {"metadata": {_RUN: self.id}}),
             context=self.context,
             stream_mode=["values", "updates", *(["messages"] if self.stream else [])],
+            output_keys=self.graph.output_channels,
             subgraphs=True,
             durability="sync",
         ):
@@ -224,6 +269,13 @@ class _Run:
 
 def _latest_of(thread: str) -> dict[str, Any]:
     return {"configurable": {"thread_id": thread, "checkpoint_ns": ""}}
+
+
+def _question(interrupt: Any) -> dict[str, Any]:
+    question = {"id": interrupt.id, "value": _as_json(interrupt.value)}
+    if interrupt.response_schema is not None:
+        question["response_schema"] = _as_json(interrupt.response_schema)
+    return question
 
 
 def _as_json(value: Any) -> Any:

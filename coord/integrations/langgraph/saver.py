@@ -23,17 +23,20 @@ from coord.client.durations import Duration, to_ms
 from coord.integrations.connection import AnyClient, Connection, Work
 from coord.integrations.keys import check_prefix
 from coord.integrations.langgraph import retention
+from coord.integrations.langgraph.batching import Batcher
 from coord.integrations.langgraph.checkpoints import Address, Checkpoints, Config, Known
 from coord.integrations.langgraph.retention import Retention
 from coord.integrations.langgraph.serializer import SafeSerializer
 from coord.integrations.langgraph.storage import Storage
 
 _T = TypeVar("_T")
+_K = TypeVar("_K")
 _RECENT_THREADS: Final = 1_024
 
 
-class _Recent(OrderedDict[tuple[str, str], Known]):
-    def __setitem__(self, key: tuple[str, str], value: Known) -> None:
+class _Recent(OrderedDict[_K, _T]):
+    def __setitem__(self, key: _K, value: _T) -> None:
+        self.pop(key, None)
         super().__setitem__(key, value)
         if len(self) > _RECENT_THREADS:
             self.popitem(last=False)
@@ -70,7 +73,9 @@ class CoordSaver(BaseCheckpointSaver):
         self._connection = Connection(client, "CoordSaver")
         self._retention = Retention(keep, max_bytes)
         self._prefix = check_prefix(prefix)
-        self._recent = _Recent()
+        self._recent: _Recent[tuple[str, str], Known] = _Recent()
+        self._new_bytes: _Recent[str, int] = _Recent()  # by thread, since its last trim
+        self._batcher = Batcher()
 
     def get_tuple(self, config: Config) -> Any:
         return self._block(Checkpoints.get, Address.of(config))
@@ -119,12 +124,12 @@ class CoordSaver(BaseCheckpointSaver):
     def put_writes(
         self, config: Config, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        self._block(Checkpoints.put_writes, Address.of(config), writes, task_id, task_path)
+        self._block(Checkpoints.put_writes, config, writes, task_id, task_path)
 
     async def aput_writes(
         self, config: Config, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        await self._run(Checkpoints.put_writes, Address.of(config), writes, task_id, task_path)
+        await self._run(Checkpoints.put_writes, config, writes, task_id, task_path)
 
     def get_delta_channel_history(self, *, config: Config, channels: Sequence[str]) -> Any:
         return self._block(Checkpoints.delta_history, Address.of(config), channels)
@@ -180,7 +185,10 @@ class CoordSaver(BaseCheckpointSaver):
     ) -> Any:
         address = Address.of(config)._replace(id=checkpoint["id"])
         record, number = await checkpoints.put(config, checkpoint, metadata, versions)
-        if self._retention.is_due(number, record):
+        new_bytes = self._new_bytes.pop(address.thread, 0) + checkpoints.storage.packed_bytes
+        if not self._retention.is_due(number, metadata.get("step") or 0, record, new_bytes):
+            self._new_bytes[address.thread] = new_bytes
+        else:
             try:
                 await retention.trim(
                     checkpoints.storage, address.thread, self._retention, thorough=False
@@ -201,7 +209,7 @@ class CoordSaver(BaseCheckpointSaver):
     def _work(self, operation: Callable[..., Awaitable[_T]], args: Sequence[Any]) -> Work[_T]:
         def work(client: Client, fence: Fence | None) -> Awaitable[_T]:
             storage = Storage(client, fence, self._prefix)
-            return operation(Checkpoints(storage, self.serde, self._recent), *args)
+            return operation(Checkpoints(storage, self.serde, self._recent, self._batcher), *args)
 
         return work
 

@@ -1,17 +1,20 @@
 """LangGraph's serializer, restricted to classes that only hold data.
 
 By default, that serializer imports and calls whatever the stored bytes name. In its strict mode, it
-turns the application's own classes into dictionaries without raising. This one checks the names
-first, and raises if it may not rebuild one."""
+turns the application's own classes into dictionaries without raising. In either mode, it does that
+to a class that has changed. This one checks the classes first, and raises if it may not or cannot
+rebuild one."""
 
 from __future__ import annotations
 
 import dataclasses
 import enum
+import importlib
+import inspect
 import sys
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import ormsgpack
 from langgraph.checkpoint.serde import jsonplus
@@ -29,6 +32,15 @@ _NAMING_CODES: Final = (
     jsonplus.EXT_PYDANTIC_V1,
     jsonplus.EXT_PYDANTIC_V2,
 )
+_signature_of: Final = lru_cache(maxsize=256)(inspect.signature)
+
+
+class _Call(NamedTuple):
+    """A class that serialized data names, with its keyword arguments or the value of its member."""
+
+    name: Name
+    keywords: tuple[str, ...] | None = None
+    value: str | int | None = None
 
 
 class SafeSerializer(jsonplus.JsonPlusSerializer):
@@ -63,17 +75,35 @@ class SafeSerializer(jsonplus.JsonPlusSerializer):
         return _serializer_for(self._checked_names(data[1])).loads_typed(data)
 
     def _checked_names(self, data: bytes) -> frozenset[Name]:
-        names = _names_in(data) - SAFE_MSGPACK_TYPES
-        for name in names - self._listed:
-            module = sys.modules.get(name[0])
-            # Not getattr: a module's __getattr__ may import others.
-            if not _only_holds_data(getattr(module, "__dict__", {}).get(name[1])):
+        calls = _calls_in(data)
+        for call in calls:
+            if call.name in self._listed:
+                kind = getattr(importlib.import_module(call.name[0]), call.name[1], None)
+            else:
+                # Not getattr: a module's __getattr__ may import others.
+                kind = getattr(sys.modules.get(call.name[0]), "__dict__", {}).get(call.name[1])
+            if kind is None or not (call.name in self._listed or _only_holds_data(kind)):
                 raise TypeError(
-                    f"a checkpoint cannot contain {'.'.join(name)!r}, which is not a plain data"
-                    " class of an imported module: if you trust it, define it at the top level of"
-                    " a module and list it in CoordSaver(types=[...])"
+                    f"a checkpoint cannot contain {'.'.join(call.name)!r}, which is not a plain"
+                    " data class of an imported module: if you trust it, define it at the top level"
+                    " of a module and list it in CoordSaver(types=[...])"
                 )
-        return frozenset(names)
+            _check_arguments(kind, call)
+        return frozenset(call.name for call in calls)
+
+
+def _check_arguments(kind: Any, call: _Call) -> None:
+    try:
+        if call.keywords is not None:
+            _signature_of(kind).bind(**dict.fromkeys(call.keywords))
+        elif call.value is not None and isinstance(kind, enum.EnumType):
+            kind(call.value)
+    except (TypeError, ValueError) as error:
+        raise TypeError(
+            f"{'.'.join(call.name)} cannot be rebuilt from a checkpoint ({error}): the class must"
+            " accept every saved field and value, so keep old ones, give new fields a default, and"
+            " do not use init=False"
+        ) from None
 
 
 @lru_cache(maxsize=256)
@@ -89,18 +119,26 @@ def _name_of(kind: type | Name) -> Name:
     return kind
 
 
-def _names_in(data: bytes) -> set[Name]:
-    """Return the classes that serialized data names, at any depth, without rebuilding any."""
-    names: set[Name] = set()
+def _calls_in(data: bytes) -> set[_Call]:
+    """Return the classes that serialized data names, at any depth, without rebuilding any. Those
+    that LangGraph knows to be safe are left out."""
+    calls: set[_Call] = set()
 
     def visit(code: int, inner: bytes) -> object:
         value = ormsgpack.unpackb(inner, ext_hook=visit, option=ormsgpack.OPT_NON_STR_KEYS)
-        if code in _NAMING_CODES:
-            names.add((str(value[0]), str(value[1])))
+        if code not in _NAMING_CODES:
+            return None
+        name, argument = (str(value[0]), str(value[1])), value[2]
+        if name in SAFE_MSGPACK_TYPES:
+            return None
+        if code == jsonplus.EXT_CONSTRUCTOR_KW_ARGS and isinstance(argument, dict):
+            calls.add(_Call(name, keywords=tuple(argument)))
+        else:
+            calls.add(_Call(name, value=argument if isinstance(argument, str | int) else None))
         return None
 
     ormsgpack.unpackb(data, ext_hook=visit, option=ormsgpack.OPT_NON_STR_KEYS)
-    return names
+    return calls
 
 
 def _only_holds_data(kind: Any) -> bool:

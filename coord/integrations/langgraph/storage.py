@@ -30,6 +30,7 @@ from coord.client import (
     Fence,
     Get,
     Put,
+    Txn,
     TxnResult,
 )
 from coord.integrations.keys import path
@@ -94,6 +95,7 @@ class Storage:
         self.fence = fence
         self.prefix = prefix
         self.swept_key = prefix + "swept"
+        self.packed_bytes = 0
         self._uploads: list[BlobInfo] = []  # that no key refers to yet
 
     def key(self, kind: str, *names: str) -> str:
@@ -106,6 +108,7 @@ class Storage:
     async def pack(self, thread: str, serialized: tuple[str, bytes]) -> Value:
         """Return a value for the next `commit`, and upload it if it is large."""
         form, data = serialized[0], bytes(serialized[1])
+        self.packed_bytes += len(data)
         short = (
             min(data, zstandard.compress(data), key=len) if len(data) in _COMPRESSED_SIZES else data
         )
@@ -127,7 +130,7 @@ class Storage:
     async def commit(
         self,
         compare: Sequence[Compare],
-        changes: Sequence[Put | Delete],
+        changes: Sequence[Put | Delete | Txn],
         failure: Sequence[Get] = (),
     ) -> TxnResult:
         """Run a transaction that refers to the values packed since the last one. It also fails if a

@@ -18,9 +18,10 @@ needs_extra("langgraph")
 from langchain_core.language_models.fake_chat_models import GenericFakeChatModel
 from langchain_core.messages import AIMessage
 from langgraph.graph import START, StateGraph
-from langgraph.types import interrupt
+from langgraph.types import Command, interrupt
+from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, Retry, current_context, days
+from agentnode import Agent, Context, Retry, WaitTimeoutError, current_context, days
 from coord.client import Budget, Client, OutputChunk, TaskFailedError, TaskState
 from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
 from coord.testing import LocalCluster, crash_everywhere
@@ -144,8 +145,42 @@ async def test_a_run_that_another_has_overtaken_fails(cluster: LocalCluster) -> 
 
 async def test_an_unanswered_interrupt_times_out(cluster: LocalCluster) -> None:
     chat = task_for(cluster, chain(ask), {"retry": Retry(1)}, timeout_ms=days(1))
-    with pytest.raises(TaskFailedError, match="WaitTimeoutError"):
+    with pytest.raises(TaskFailedError, match=r"WaitTimeoutError.*'first\?'"):
         await (await chat.submit("input")).result()
+
+
+async def test_a_default_answer_continues_after_a_timeout(cluster: LocalCluster) -> None:
+    agent, graph = Agent(), chain(lambda _: {"log": [interrupt("name?")]})
+
+    @agent.task()
+    async def chat(ctx: Context) -> dict[str, Any]:
+        try:
+            return await run_graph(ctx, graph, {"log": []}, thread_id="t", timeout_ms=days(1))
+        except WaitTimeoutError:
+            return await run_graph(ctx, graph, Command(resume="nobody"), thread_id="t")
+
+    cluster.work(agent)
+    assert await (await chat.submit()).result() == {"log": ["nobody"]}
+
+
+async def test_a_wrong_answer_costs_no_attempt(cluster: LocalCluster) -> None:
+    graph = chain(lambda _: {"log": [str(interrupt("age?", response_schema=int))]})
+    chat = task_for(cluster, graph, {"retry": Retry(1)}, accept=lambda _, answer: answer != 0)
+    handle = await chat.submit("input")
+    for answer in 0, "old", 36:
+        await handle.signal("resume", answer)
+    assert await handle.result() == ["input", "36"]
+
+
+async def test_a_model_without_usage_is_reported(cluster: LocalCluster) -> None:
+    model = GenericFakeChatModel(messages=iter("ab"))
+
+    async def answer(state: Log) -> Log:
+        return {"log": [(await model.ainvoke("hi")).content]}
+
+    with capture_logs() as logs:
+        await (await task_for(cluster, chain(answer, answer), budget="tokens").submit("")).result()
+    assert sum("stream_usage" in line["event"] for line in logs) == 1
 
 
 async def test_a_static_breakpoint_is_refused(cluster: LocalCluster) -> None:
@@ -172,6 +207,24 @@ async def test_nodes_reach_the_store_and_the_task(cluster: LocalCluster) -> None
     handle = await task_for(cluster, graph).submit("input")
     await handle.signal("resume", "yes")
     assert (await handle.result(), refunds) == (["input", "tea", "yes"], ["order-7"])
+
+
+async def test_the_output_follows_the_output_schema(cluster: LocalCluster) -> None:
+    class Private(Log):
+        secret: str
+
+    builder = StateGraph(Private, output_schema=Log).add_edge(START, "n")
+    graph = builder.add_node("n", lambda _: {"secret": interrupt("password?")}).compile()
+    agent = Agent()
+
+    @agent.task()
+    async def chat(ctx: Context) -> dict[str, Any]:
+        return await run_graph(ctx, graph, {"log": ["input"]})
+
+    cluster.work(agent)
+    handle = await chat.submit()
+    await handle.signal("resume", "hunter2")
+    assert await handle.result() == {"log": ["input"]}
 
 
 async def test_tokens_are_streamed(cluster: LocalCluster) -> None:

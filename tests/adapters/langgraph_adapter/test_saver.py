@@ -7,7 +7,7 @@ import enum
 import operator
 import random
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Annotated, Any, NamedTuple, TypedDict
@@ -100,6 +100,32 @@ async def test_the_stale_one_of_two_writers_is_rejected(
             {"log": ["question"]}, THREAD, durability=durability
         )
     assert (await fast.aget_state(THREAD)).values["log"] == [*before, "fast"]
+
+
+async def test_a_step_is_one_request(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    saver, kv, requests = CoordSaver(cluster.client), cluster.client.kv, []
+    for name in "txn", "range":
+        method = getattr(kv, name)
+        monkeypatch.setattr(kv, name, lambda *a, m=method, **k: requests.append(m) or m(*a, **k))
+    await chain(saver, *[says("a")] * 12).ainvoke({"log": []}, THREAD, durability="sync")
+    assert len(requests) <= 12 + 4  # a read, the input, and the step that applies it with its write
+    writes = [one.pending_writes async for one in saver.alist(THREAD)]
+    assert [bool(one) for one in writes] == [False] + [True] * 13
+
+
+async def test_a_running_graph_leaves_nothing_in_a_deleted_thread(cluster: LocalCluster) -> None:
+    saver = CoordSaver(cluster.client)
+
+    async def delete(state: Log) -> Log:
+        await saver.adelete_thread("a/b")
+        return {"document": random.Random(0).randbytes(9_000)}
+
+    with pytest.raises(ThreadConflictError, match="was deleted"):
+        await chain(saver, delete).ainvoke({"log": []}, THREAD, durability="sync")
+    assert await cluster.client.kv.get_prefix("langgraph/") == []
+    assert await cluster.client.blobs.list() == []
 
 
 async def test_a_task_that_lost_its_lease_cannot_write(cluster: LocalCluster) -> None:
@@ -222,6 +248,19 @@ async def test_retention_deletes_finished_subgraph_calls(cluster: LocalCluster) 
     assert keys[2:] == [keys[2]] * 4
 
 
+async def test_the_bytes_of_subgraph_calls_count(cluster: LocalCluster) -> None:
+    class Private(TypedDict):
+        scratch: bytes
+
+    async def work(state: Private) -> Private:
+        return {"scratch": random.randbytes(100_000)}
+
+    inner = chain(None, work, state=Private)
+    graph = chain(CoordSaver(cluster.client, max_bytes=500_000), *[inner] * 7)
+    await graph.ainvoke({"log": []}, THREAD, durability="sync")
+    assert (await stored(cluster.client))[1] < 1_000_000  # of 1.4 MB, with the nodes' writes
+
+
 async def test_idle_threads_are_deleted(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -256,6 +295,45 @@ async def test_retention_keeps_what_a_delta_channel_needs(
         wanted += [str(number), "answer"]
         assert (await graph.aget_state(THREAD)).values["log"] == wanted
     assert (await stored(cluster.client))[0] <= 8  # of 21; five updates span at most eight
+
+
+@pytest.mark.parametrize("is_edit", [False, True])
+async def test_a_stale_writer_adds_nothing_to_a_delta_channel(
+    cluster: LocalCluster, is_edit: bool
+) -> None:
+    async def ask(state: Deltas) -> Any:
+        return {"log": [interrupt("name?")]}
+
+    fast = chain(CoordSaver(cluster.client), ask, state=Deltas)
+    await fast.ainvoke({"log": ["hi"]}, THREAD)
+    answers = [Command(resume="fast")]
+
+    class Overtaken(CoordSaver):
+        async def aget_tuple(self, config: Any) -> Any:
+            found = await super().aget_tuple(config)
+            if answers:
+                await asyncio.create_task(fast.ainvoke(answers.pop(), THREAD))
+            return found
+
+    slow, update = chain(Overtaken(cluster.client), ask, state=Deltas), {"log": ["slow"]}
+    with pytest.raises(ThreadConflictError):
+        await (
+            slow.aupdate_state(THREAD, update, as_node="__start__")
+            if is_edit
+            else slow.ainvoke(Command(resume="slow", update=update), THREAD)
+        )
+    assert (await fast.aget_state(THREAD)).values["log"] == ["hi", "fast"]
+
+
+@pytest.mark.parametrize("durability", ["sync", "async", "exit"])
+async def test_a_delta_channel_can_branch(cluster: LocalCluster, durability: str) -> None:
+    graph = chain(CoordSaver(cluster.client), says("a"), says("b"), state=Deltas)
+    await graph.ainvoke({"log": ["hi"]}, THREAD)
+    (early,) = [one async for one in graph.aget_state_history(THREAD) if one.next == ("n1",)]
+    await graph.ainvoke(None, early.config, durability=durability)
+    edited = await graph.aupdate_state(early.config, {"log": ["edit"]})
+    await graph.ainvoke(None, edited, durability=durability)
+    assert (await graph.aget_state(THREAD)).values["log"] == ["hi", "a", "edit", "b"]
 
 
 async def test_a_copy_does_not_overwrite_a_thread(cluster: LocalCluster) -> None:
@@ -330,6 +408,30 @@ def test_a_class_that_runs_code_must_be_listed() -> None:
         SafeSerializer().loads_typed(data)
     assert LAUNCHED == []
     assert SafeSerializer([Launcher]).loads_typed(data) == value
+
+
+@dataclass
+class Derived:
+    total: int = field(init=False, default=0)
+
+
+def test_a_class_that_cannot_be_rebuilt_does_not_become_a_dictionary(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    @dataclass
+    class Local:
+        total: int
+
+    serde = SafeSerializer([Local])
+    with pytest.raises(TypeError, match="top level"):
+        serde.dumps_typed(Local(1))
+    with pytest.raises(TypeError, match="init=False"):
+        serde.dumps_typed(Derived())
+    for old, new in (Point(1), Line), (Color.RED, enum.Enum("Color", "BLUE")):
+        data = serde.dumps_typed(old)
+        monkeypatch.setitem(globals(), type(old).__name__, new)
+        with pytest.raises(TypeError, match="cannot be rebuilt"):
+            serde.loads_typed(data)
 
 
 @pytest.mark.parametrize("code", range(6))

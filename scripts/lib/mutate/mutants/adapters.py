@@ -32,6 +32,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _SAVER,
     ),
     mutant(
+        "stale-writer-changes-a-delta-channel",
+        "coord/integrations/langgraph/checkpoints.py",
+        "needs_head = has_delta and not _is_branching(config)",
+        "needs_head = False",
+        f"{_SAVER}::test_a_stale_writer_adds_nothing_to_a_delta_channel",
+    ),
+    mutant(
         "one-answer-serves-two-interrupts",
         "coord/integrations/langgraph/run.py",
         "if self.ctx.attempt > 1 or any(task.error for task in state.tasks):",
