@@ -74,9 +74,9 @@ class BlockingTaskBoard:
         self, key: str, change: Callable[[Any], T], default: Any = None, *, returns: Any = Any
     ) -> T:
         """Replace the value of a key by `change(value)` atomically, and return the new value.
-        `change` gets `default` if the key has no value, and its return annotation is the default
-        for `returns`. It runs again if another writer comes first, so it must have no side
-        effects."""
+        `change` gets `default` if the key has no value. Without `returns`, the type is its return
+        annotation, or else the class of `default`. It runs again if another writer comes first, so
+        it must have no side effects."""
         return blocking(self._calls.update(self._calls.origin(), key, change, default, returns))
 
     def delete(self, key: str, *, version: int | None = None) -> bool:
@@ -150,31 +150,35 @@ class TaskBoard:
     @returns_coroutine
     def set(self, key: str, value: Any) -> Coroutine[Any, Any, int]:
         """Set a key, whatever it held, and return its new version."""
-        return self._calls.set(self._calls.origin(), key, value)
+        return self._calls.watched(self._calls.set(self._calls.origin(), key, value))
 
     @returns_coroutine
     def compare_and_set(self, key: str, version: int, value: Any) -> Coroutine[Any, Any, bool]:
         """Set a key if it has this version, and return whether it did."""
         check_version("version", version)
-        return self._calls.compare_and_set(self._calls.origin(), key, version, value)
+        return self._calls.watched(
+            self._calls.compare_and_set(self._calls.origin(), key, version, value)
+        )
 
     @returns_coroutine
     def update(
         self, key: str, change: Callable[[Any], T], default: Any = None, *, returns: Any = Any
     ) -> Coroutine[Any, Any, T]:
         """Replace the value of a key by `change(value)` atomically, and return the new value."""
-        return self._calls.update(self._calls.origin(), key, change, default, returns)
+        return self._calls.watched(
+            self._calls.update(self._calls.origin(), key, change, default, returns)
+        )
 
     @returns_coroutine
     def delete(self, key: str, *, version: int | None = None) -> Coroutine[Any, Any, bool]:
         """Delete a key, and return whether that removed a value."""
         expected = None if version is None else check_version("version", version)
-        return self._calls.delete(self._calls.origin(), key, expected)
+        return self._calls.watched(self._calls.delete(self._calls.origin(), key, expected))
 
     @returns_coroutine
     def clear(self) -> Coroutine[Any, Any, bool]:
         """Delete all keys atomically, and return whether there were any."""
-        return self._calls.clear(self._calls.origin())
+        return self._calls.watched(self._calls.clear(self._calls.origin()))
 
     @returns_coroutine
     def watch(

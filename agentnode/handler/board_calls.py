@@ -22,6 +22,7 @@ from typing import Any, Final, TypeVar
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState
 from agentnode.errors import NotConnectedError, PermanentError, WaitTimeoutError
+from agentnode.handler.messages import watched
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.commands import command_of
@@ -34,7 +35,7 @@ from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall, OnLoop
 from coord.client import BoardAuthor, BoardEntry
 from coord.client.boards.requests import BoardRequests, Write, Written, written_in
-from coord.client.boards.values import Condition, Update, check_text, decoded, encode
+from coord.client.boards.values import Condition, Update, check_text, decoded, encode, type_like
 from coord.client.journal_types import JournalCall
 
 T = TypeVar("T")
@@ -62,10 +63,15 @@ class BoardCalls:
             raise ValueError(f"a board's name or workflow id must be non-empty text, not {given!r}")
         return BoardCalls(self._run, self._on_loop, name, workflow_id)
 
+    def watched(self, write: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+        """Return a write of an async handler, whose task fails if the write is never awaited."""
+        write.__name__ = f"board.{write.__name__}"
+        return watched(self._run, write)
+
     # ---- reads
 
     async def get(self, origin: Origin, key: str, default: Any, returns: Any) -> Any:
-        entry = await self.entry(origin, key, returns)
+        entry = await self.entry(origin, key, type_like(default, returns))
         return entry.value if entry.version else default
 
     async def entry(self, origin: Origin, key: str, returns: Any) -> BoardEntry:
@@ -232,7 +238,8 @@ class BoardCalls:
         else:
             raise PermanentError(
                 f"task {held.claim.task_id} is not part of a workflow, so it has no board of its"
-                " own: use ctx.board.named(NAME) or ctx.board.of_workflow(ID)"
+                " own: use ctx.board.named(NAME), or ctx.board.of_workflow(ID). A child of"
+                " ctx.call needs its parent's ctx.workflow_id as an argument for that"
             )
         task_id, fencing_token = held.key
         return replace(board.requests, task_id=task_id, fencing_token=fencing_token)

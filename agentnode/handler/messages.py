@@ -259,7 +259,7 @@ def _value_of(data: bytes, returns: Any, what: str) -> Any:
 
 
 def watched(run: Run, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
-    """Return a call that sends, and note it in case the handler forgets to await it."""
+    """Return a call that sends or writes, and note it in case the handler forgets to await it."""
     while run.unsent and not _is_unstarted(run.unsent[-1]):
         del run.unsent[-1]
     run.unsent.append(call)
@@ -278,7 +278,7 @@ async def settle_messages(run: Run, outcome: Outcome) -> Outcome:
         for call in forgotten:
             call.close()  # or Python warns again, whenever it collects the run
         name = getattr(forgotten[0], "__name__", "send")
-        text = f"ctx.{name} was never awaited, so its message was not sent: use `await ctx.{name}`"
+        text = f"ctx.{name} was never awaited, so it had no effect: use `await ctx.{name}`"
         outcome, has_finished = _instead(outcome, Failed(text, retryable=False)), False
     claim = run.held.claim
     is_last = claim.attempt - claim.lost_leases >= claim.max_attempts

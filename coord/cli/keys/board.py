@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import sys
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated, Any, Final
 
@@ -13,7 +14,7 @@ from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import Column, byte_count, bytes_cell, bytes_json, note, raw, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument, read_value
-from coord.client import Board, BoardEntry, Client
+from coord.client import Board, BoardEntry, Client, NotFoundError, PermissionDeniedError
 from coord.client.boards.requests import Write
 from coord.terminal.options import whole
 
@@ -39,8 +40,16 @@ IfVersion = Annotated[
 ]
 
 
-def _board(client: Client, name: str, is_workflow: bool) -> Board:
-    return client.boards.of_workflow(name) if is_workflow else client.boards.named(name)
+async def _board(client: Client, name: str, is_workflow: bool) -> Board:
+    """Return a board. Warn if its name is probably the ID of a workflow."""
+    named, of_workflow = client.boards.named(name), client.boards.of_workflow(name)
+    if is_workflow:
+        return of_workflow
+    with suppress(NotFoundError, PermissionDeniedError):
+        if not await named.list(limit=1, omit_values=True):
+            await of_workflow.list(limit=1, omit_values=True)
+            note(f"warning: {name!r} is also a workflow; to use its board, add --workflow")
+    return named
 
 
 @remote(app, "list")
@@ -51,7 +60,7 @@ async def list_boards(
     ] = "",
     limit: Limit = 1_000,
 ) -> None:
-    """List the named boards."""
+    """List the named boards. A size is what the board counts toward quotas."""
     async with cli.client() as client:
         found = await client.boards.list(prefix, limit=limit + 1)
     more, found = len(found) > limit, found[:limit]
@@ -78,7 +87,7 @@ async def show(
 ) -> None:
     """Show the entries of a board with their authors. The table shortens long values."""
     async with cli.client() as client:
-        board, is_json = _board(client, name, workflow), cli.out.is_json
+        board, is_json = await _board(client, name, workflow), cli.out.is_json
         found = await board.list(prefix, returns=bytes, limit=limit + 1, omit_values=not is_json)
         more, found = len(found) > limit, found[:limit]
         if is_json:
@@ -104,9 +113,10 @@ async def show(
 async def get(cli: Remote, name: Name, key: Key, workflow: OfWorkflow = False) -> None:
     """Print the value of a key as it is stored. Exit with 1 if it has none."""
     async with cli.client() as client:
-        entry = await _board(client, name, workflow).entry(key, returns=bytes)
+        board = await _board(client, name, workflow)
+        entry = await board.entry(key, returns=bytes)
     if not entry.version:
-        raise CommandError(f"key {key!r} has no value", REFUSED)
+        raise CommandError(f"key {key!r} has no value on board {name!r}", REFUSED)
     if cli.out.is_json:
         cli.out.json(_entry_json(entry))
     else:
@@ -132,7 +142,8 @@ async def set_key(
     """Set a key."""
     data = read_value(value) if as_bytes else json_argument(value, "the value") or b'""'
     async with cli.client() as client:
-        written = await _board(client, name, workflow).requests.write(Write(key, data, version))
+        board = await _board(client, name, workflow)
+        written = await board.requests.write(Write(key, data, version))
     if not written.applied:
         raise _conflict(key, written.version, version)
     if cli.out.is_json:
@@ -148,9 +159,10 @@ async def delete(
     """Delete a key. Exit with 1 if it has no value."""
     async with cli.client() as client:
         write = Write(key, expected_version=version, delete=True)
-        written = await _board(client, name, workflow).requests.write(write)
+        board = await _board(client, name, workflow)
+        written = await board.requests.write(write)
     if not written.existed:
-        raise CommandError(f"key {key!r} has no value", REFUSED)
+        raise CommandError(f"key {key!r} has no value on board {name!r}", REFUSED)
     if not written.applied:
         raise _conflict(key, written.version, version)
     if cli.out.is_json:
@@ -163,7 +175,8 @@ async def delete(
 async def clear(cli: Remote, name: Name, workflow: OfWorkflow = False) -> None:
     """Delete all keys of a board. Exit with 1 if it has none."""
     async with cli.client() as client:
-        if not await _board(client, name, workflow).clear():
+        board = await _board(client, name, workflow)
+        if not await board.clear():
             raise CommandError(f"board {name!r} has no keys", REFUSED)
     if cli.out.is_json:
         cli.out.json({"board": name, "cleared": True})
@@ -187,7 +200,7 @@ async def watch(
     """Print the value of a key, and then a line for each change. A value that is replaced quickly
     may be skipped."""
     async with cli.client() as client:
-        board, version = _board(client, name, workflow), 0
+        board, version = await _board(client, name, workflow), 0
         for _ in itertools.count() if count is None else range(count):
             entry = await board.watch(key, after=version, returns=bytes)
             version = entry.version

@@ -10,7 +10,7 @@ import typer
 
 from coord.cli.amounts import amounts
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import Column
+from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.queue_order import (
@@ -336,6 +336,11 @@ async def clear_cache(
         cli.out.json({"queue": queue, "removed": removed})
     else:
         cli.out.line(f"removed {counted(removed, 'cached result')} from queue {queue}")
+        if payload is not None and not removed:
+            note(
+                "the payload must match byte for byte: a Python task's is compact JSON, such as"
+                " '\"text\"' with its quotes; `coord task get` shows it"
+            )
 
 
 async def must_exist(client: Client, queue: str, advice: str) -> None:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from coord import clock
 from coord.client.boards.requests import LIST_BOARDS, PAGE_ITEMS, BoardRequests, Write
 from coord.client.boards.types import BoardEntry, BoardInfo
-from coord.client.boards.values import Condition, Update, check_version, decoded, encode
+from coord.client.boards.values import Condition, Update, check_version, decoded, encode, type_like
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.transport.errors import DeadlineError
@@ -31,7 +31,7 @@ class Board:
 
     async def get(self, key: str, default: Any = None, *, returns: Any = Any) -> Any:
         """Return the value of a key, or `default` if it has none."""
-        entry = await self.entry(key, returns=returns)
+        entry = await self.entry(key, returns=type_like(default, returns))
         return entry.value if entry.version else default
 
     async def entry(self, key: str, *, returns: Any = Any) -> BoardEntry:
@@ -67,9 +67,9 @@ class Board:
         self, key: str, change: Callable[[Any], T], default: Any = None, *, returns: Any = Any
     ) -> T:
         """Replace the value of a key by `change(value)` atomically, and return the new value.
-        `change` gets `default` if the key has no value, and its return annotation is the default
-        for `returns`. It runs again if another writer comes first, so it must have no side
-        effects."""
+        `change` gets `default` if the key has no value. Without `returns`, the type is its return
+        annotation, or else the class of `default`. It runs again if another writer comes first, so
+        it must have no side effects."""
         update = Update(key, change, default, returns)
         while True:
             await asyncio.sleep(update.pause_s())

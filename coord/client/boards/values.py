@@ -11,8 +11,11 @@ import inspect
 import json
 import random
 import typing
-from collections.abc import Callable
+from collections import Counter, deque
+from collections.abc import Callable, Mapping
 from dataclasses import replace
+from datetime import date, timedelta
+from decimal import Decimal
 from types import NoneType
 from typing import Any, Final
 
@@ -20,6 +23,8 @@ from coord.client.boards.types import BoardEntry
 
 _PAUSE_S: Final = (0.002, 0.25)
 _SCALARS: Final = (str, bytes, int, float, NoneType)  # which no function can change in place
+_PLAIN: Final = (str, int, float, bool, NoneType, list, dict)
+_LOST_IN_JSON: Final = (bytes, tuple, set, frozenset, Counter, deque, date, timedelta, Decimal)
 
 
 def encode(key: str, value: object, returns: Any = Any) -> bytes:
@@ -60,13 +65,28 @@ def decoded(entry: BoardEntry, returns: Any) -> BoardEntry:
     return replace(entry, value=decode(entry.key, entry.value, returns))
 
 
+def type_like(default: object, returns: Any) -> Any:
+    """Return the type of a key's values. Unless `returns` names one, it is the class of a default
+    that JSON would not preserve, so the caller gets one type whether or not the key has a value."""
+    if isinstance(default, type) or typing.get_origin(default) is not None:
+        raise TypeError(
+            f"default must be a value, not the type {default!r:.60}: pass a type as returns="
+        )
+    if returns is not Any or type(default) in _PLAIN:
+        return returns
+    from coord.client.serializer.plain import is_record
+
+    return type(default) if isinstance(default, _LOST_IN_JSON) or is_record(default) else Any
+
+
 class Update:
     """A function that computes the new value of a key from the old one."""
 
     def __init__(self, key: str, change: Callable[[Any], Any], default: Any, returns: Any) -> None:
         _check_plain(change, "the function of an update")
         self._key, self._change, self._default = key, change, default
-        self._returns = _return_type(change) if returns is Any else returns
+        self._declared = _return_type(change) if returns is Any else returns
+        self._returns = type_like(default, self._declared)
         self._tries = 0
 
     def pause_s(self) -> float:
@@ -80,14 +100,28 @@ class Update:
     def apply(self, old: BoardEntry) -> bytes:
         """Return the value to store in place of a stored entry."""
         value = self.result(old.value) if old.version else copy.deepcopy(self._default)
-        new = self._change(value)
-        if new is None and self._returns in (Any, NoneType) and not isinstance(value, _SCALARS):
+        try:
+            new = self._change(value)
+        except (TypeError, AttributeError) as error:
+            if old.version or value is not None:
+                raise
+            raise TypeError(
+                f"board key {self._key!r} has no value, so its update got None and failed"
+                f" ({error}): pass the first value as default="
+            ) from error
+        if new is None and self._declared in (Any, NoneType) and not isinstance(value, _SCALARS):
             raise TypeError(
                 f"the update of board key {self._key!r} returned None, which would erase its"
                 f" {type(value).__name__}: return the new value, or allow None with a type such as"
                 " `returns=list | None`"
             )
         data = encode(self._key, new, self._returns)
+        if self._declared is Any and _has_other_keys(new):
+            raise TypeError(
+                f"the update of board key {self._key!r} returned a dict whose keys are not text,"
+                " and the next update would get them as text: name the type, such as"
+                " `returns=dict[int, str]`"
+            )
         self.result(data)  # the caller must get no error once the value is written
         return data
 
@@ -129,6 +163,13 @@ def check_text(name: str, text: object) -> str:
     if not isinstance(text, str):
         raise TypeError(f"{name} must be text, not {type(text).__name__}")
     return text
+
+
+def _has_other_keys(value: object) -> bool:
+    """Return whether a value contains a mapping with a key that is not text."""
+    if isinstance(value, Mapping):
+        return any(not isinstance(key, str) or _has_other_keys(one) for key, one in value.items())
+    return isinstance(value, list | tuple) and any(map(_has_other_keys, value))
 
 
 def _check_plain(function: object, what: str) -> None:

@@ -34,6 +34,10 @@ async def test_the_snippets_run(cluster: LocalCluster, capsys: pytest.CaptureFix
         "cleared",
     ):
         assert words in printed
+    assert "--workflow" not in capsys.readouterr().err
+    for command in ("show research-1", "set research-1 used 0"):
+        await Shell(cluster.client.endpoints).run(f"coord board {command}")
+        assert "add --workflow" in capsys.readouterr().err
 
 
 async def test_conditional_writes_and_raw_values(cluster: LocalCluster) -> None:

@@ -91,7 +91,7 @@ async def test_streaming(open_page, cluster):
     assert await guide.read(project.variables["task"]) == "HELLO WORLD GOODBYE "
 
 
-async def test_caching(open_page, cluster):
+async def test_caching(open_page, cluster, capsys):
     page, project = await open_page("guides/caching.md")
     guide = project.load("tasks.py")
     cluster.work(guide.agent)
@@ -100,6 +100,8 @@ async def test_caching(open_page, cluster):
     assert "hit: the result of t" in printed
     assert "removed 1 cached result from queue default" in printed
     assert guide.asked == ["hello", "hi"]
+    await project.run("coord queue clear-cache default --type translate --payload hi")
+    assert "byte for byte" in capsys.readouterr().err
 
 
 async def test_side_effects():

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+from collections import Counter
 from dataclasses import dataclass, replace
 from datetime import date
 from types import SimpleNamespace
@@ -336,6 +338,12 @@ async def test_bad_input_names_its_cause_and_changes_nothing(cluster: LocalClust
         (board.update("k", lambda _: "x", returns=int), ValueError, "cannot be stored"),
         (board.update("list", lambda items: items.append(2)), TypeError, "erase its list"),
         (board.update("k", lambda seen: seen.update(a=1), {}), TypeError, "erase its dict"),
+        (board.update("k", lambda seen: seen.add(1), set()), TypeError, "erase its set"),
+        (board.update("k", lambda n: n + 1), TypeError, "first value as default="),
+        (board.update("list", lambda n: n + 1), TypeError, "^can only concatenate"),
+        (board.update("k", lambda _: [{"a": {1: 1}}]), TypeError, r"returns=dict\[int"),
+        (board.get("k", Stats), TypeError, "pass a type as returns="),
+        (board.update("k", sorted, list[int]), TypeError, "pass a type as returns="),
         (board.set(7, 1), TypeError, "key must be text, not int"),
         (board.get(None), TypeError, "key must be text"),
         (board.update("k", asyncio.sleep), TypeError, "plain function"),
@@ -350,6 +358,54 @@ async def test_bad_input_names_its_cause_and_changes_nothing(cluster: LocalClust
     assert await board.update("k", lambda _: None, "owner") is None
     with pytest.raises(TypeError, match="name must be text, not int"):
         cluster.client.boards.named(7)
+
+
+async def test_a_key_has_the_type_of_its_default(cluster: LocalCluster) -> None:
+    own, board, missing = Agent(), cluster.client.boards.named("b"), object()
+    for key, change, default, expected in (
+        ("record", lambda old: counted(old), Stats(), Stats(2)),  # noqa: PLW0108
+        ("set", lambda old: old | {len(old)}, set(), {0, 1}),
+        ("tuple", lambda old: (*old, len(old)), (), (0, 1)),
+        ("counter", lambda old: old + Counter("a"), Counter(), Counter("aa")),
+        ("bytes", lambda old: old + b"\xff", b"", b"\xff\xff"),
+    ):
+        await board.update(key, change, default)
+        for found in (await board.update(key, change, default), await board.get(key, default)):
+            assert (type(found), found) == (type(expected), expected)
+    assert await board.get("tuple", missing) == [0, 1]
+    for _ in range(2):
+        votes = await board.update("n", lambda n: {1: n.get(1, 0) + 1}, {}, returns=dict[int, int])
+    assert votes == {1: 2}
+
+    @own.task()
+    async def read(ctx: Context) -> int:
+        return (await ctx.board.named("b").get("record", Stats())).count
+
+    cluster.work(own)
+    assert await (await read.submit()).result() == 2
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+async def test_a_write_that_is_never_awaited_fails_its_task(cluster: LocalCluster) -> None:
+    own = Agent()
+    calls = {
+        "set": ("k", 1),
+        "compare_and_set": ("k", 0, 1),
+        "update": ("k", abs, 1),
+        "delete": ("k",),
+        "clear": (),
+    }
+
+    @own.task()
+    async def forgets(ctx: Context, name: str) -> None:
+        getattr(ctx.board.named("b"), name)(*calls[name])
+        await ctx.board.named("b").set("other", 1)
+
+    cluster.work(own)
+    for name in calls:
+        with pytest.raises(TaskFailedError, match=f"use `await ctx.board.{name}`"):
+            await (await forgets.submit(name)).result()
+    gc.collect()  # so that the warnings are issued under this test's filter
 
 
 async def test_misuse_in_a_task_names_the_remedy(cluster: LocalCluster) -> None:
