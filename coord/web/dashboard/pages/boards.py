@@ -15,7 +15,8 @@ from coord.web.dashboard.visit import BadInput, Done, Visit
 
 section = Section()
 
-_PREVIEW_BYTES: Final = 16_384  # larger values are only offered for download
+_PREVIEW_BYTES: Final = 16_384  # of a value in a table
+_OPENED_BYTES: Final = 1 << 20  # larger values are only offered for download
 
 
 @section.page("boards", title="Boards")
@@ -60,13 +61,22 @@ async def entries(
     }
 
 
+@section.page("entry", title="Board key", nav="boards", refresh_ms=0)
+async def board_entry(visit: Visit) -> dict[str, object]:
+    scope, key = _scope(visit), visit.required("key")
+    one = _board(visit, scope)
+    listed = await one.list(key, limit=1, omit_values=True)
+    entry = listed[0] if listed and listed[0].key == key else BoardEntry(key)
+    if entry.version and entry.size <= _OPENED_BYTES:
+        entry = await one.entry(key, returns=bytes)
+    return {"title": key, "scope": scope, "entry": _existing(entry)}
+
+
 @section.page("board/value")
 async def value(visit: Visit) -> Response:
     """Download a value."""
     entry = await _board(visit, _scope(visit)).entry(visit.required("key"), returns=bytes)
-    if not entry.version:
-        raise NotFoundError("The key has no value. It may have been deleted.", "NOT_FOUND")
-    return download("board-value", entry.value)
+    return download("board-value", _existing(entry).value)
 
 
 @section.action("board/delete")
@@ -81,6 +91,12 @@ async def delete(visit: Visit) -> str:
 async def clear(visit: Visit) -> Done:
     await visit.client.boards.named(name := visit.required("name")).clear()
     return Done(f"Cleared board {name}.", goto=visit.url("boards"))
+
+
+def _existing(entry: BoardEntry) -> BoardEntry:
+    if not entry.version:
+        raise NotFoundError("The key has no value. It may have been deleted.", "NOT_FOUND")
+    return entry
 
 
 def _scope(visit: Visit) -> dict[str, str]:

@@ -21,6 +21,12 @@ async def test_named_boards_are_paged_and_a_delete_spares_an_unseen_change(monke
         assert page.texts("tbody .mono") == ["k", '"<b>"', "large", "…"]
         assert "more" in (await d.get(page.link("Next page"))).texts("tbody .mono")
         assert (await d.http.get(page.link("19.5 KiB"))).content == bytes(20_000)
+        assert (await d.get(page.link("k"))).texts("pre") == ['"<b>"']
+        await d.get("entry", name="<a>", key="lar", status=404)
+        monkeypatch.setattr(boards, "_OPENED_BYTES", 19_999)
+        large = await d.get(page.link("large"))
+        assert not large.all("pre")
+        assert (await d.http.get(large.link("Download"))).content == bytes(20_000)
         await board.set("k", "newer")
         assert "not deleted" in (await d.press(page, "Delete", status=400))["message"]
         await d.press(await d.get("board", name="<a>"), "Delete")
@@ -46,3 +52,6 @@ async def test_a_workflow_shows_its_board_with_authors() -> None:
         task_id = await (await flow.start(id="w")).result()
         page = await d.get((await d.get("workflow", id="w")).link("Board"))
         assert task_id in page.link(f"write ({task_id}) on worker")
+        entry = await d.get(page.link("k"))
+        assert entry.texts("pre") == ["1"]
+        assert "tab=board" in entry.link("w")
