@@ -65,7 +65,8 @@ class BoardCalls:
 
     def watched(self, write: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Return a write of an async handler, whose task fails if the write is never awaited."""
-        write.__name__ = f"board.{write.__name__}"
+        named: Any = write
+        named.__name__ = f"board.{named.__name__}"
         return watched(self._run, write)
 
     # ---- reads
