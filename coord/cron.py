@@ -1,15 +1,16 @@
 """The due times of schedules, from a cron expression with a time zone or from an interval.
 
-Times are Unix milliseconds. `cronsim` evaluates expressions, and follows Debian's cron around
-daylight saving. Zone rules come from the `tzdata` package rather than the operating system, so
+Times are Unix milliseconds. `cronsim` evaluates expressions. Around daylight saving, they behave as
+in Debian's cron. Zone rules come from the `tzdata` package rather than the operating system, so
 that nodes with the same packages compute the same times."""
 
 from __future__ import annotations
 
 import difflib
 import re
+from collections import deque
 from collections.abc import Iterator
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 from functools import cache
 from importlib import resources
 from os.path import commonprefix
@@ -35,6 +36,9 @@ _FIELDS: Final = (
     ("month", "1-12 or JAN-DEC"),
     ("day of week", "0-7 or SUN-SAT"),
 )
+_SEARCH_YEARS: Final = 50  # as in cronsim
+_MAX_STEPS: Final = (60, 24, 31, 12, 7)  # by field
+_RANGE_TO_SUNDAY: Final = re.compile(r"\b(MON|TUE|WED|THU|FRI|SAT|[1-6])-SUN\b", re.IGNORECASE)
 _PROBE: Final = datetime(2030, 1, 1, tzinfo=UTC)
 
 
@@ -87,20 +91,50 @@ class _Interval:
 
 class _Cron:
     def __init__(self, expression: str, zone: tzinfo) -> None:
-        self._expression, self._zone = expression, zone
+        self._expression, self._zone = _with_sunday_last(expression), zone
+        has_wildcard = any(field.startswith("*") for field in expression.split()[:2])
+        self._follows_real_time = has_wildcard and zone is not UTC
 
     def after(self, after_ms: int) -> Iterator[int]:
         start = datetime.fromtimestamp(after_ms // 1_000, self._zone)
-        try:
-            moments = CronSim(self._expression, start)
-        except CronSimError as error:
-            raise CronError(f"cron expression {self._expression!r}: {error}", "cron") from None
-        for moment in moments:
-            due_ms = int(moment.timestamp()) * 1_000
-            # Started in the second pass of a repeated hour, cronsim returns times of the first.
+        seconds: Iterator[float]
+        if self._follows_real_time:
+            seconds = self._real_times(start)
+        else:
+            seconds = map(datetime.timestamp, self._matches(start))
+        for second in seconds:
+            due_ms = int(second) * 1_000
+            # A search that starts in a repeated hour also finds earlier times.
             if due_ms > after_ms:
                 after_ms = due_ms
                 yield due_ms
+
+    def _matches(self, start: datetime) -> Iterator[datetime]:
+        try:
+            return CronSim(self._expression, start)
+        except CronSimError as error:
+            raise CronError(f"cron expression {self._expression!r}: {error}", "cron") from None
+
+    def _real_times(self, start: datetime) -> Iterator[float]:
+        """Yield each moment at which the local clock shows a matching time. cronsim gets no zone
+        here, because it loses times if a clock change is not one whole hour on the hour."""
+        repeat_s = start.replace(fold=1).timestamp() - start.timestamp()
+        second_pass: deque[float] = deque()
+        year = start.year  # of the latest real match
+        for local in self._matches(start.replace(tzinfo=None) - timedelta(seconds=repeat_s)):
+            first = local.replace(tzinfo=self._zone, fold=0).timestamp()
+            second = local.replace(tzinfo=self._zone, fold=1).timestamp()
+            if first > second:  # the clock skips this time
+                if local.year > year + _SEARCH_YEARS:
+                    break
+                continue
+            year = local.year
+            while second_pass and second_pass[0] < first:
+                yield second_pass.popleft()
+            yield first
+            if second > first:
+                second_pass.append(second)
+        yield from second_pass
 
     def count(self, after_ms: int, until_ms: int, effort: int) -> Counted:
         times, last_ms = 0, after_ms
@@ -129,6 +163,7 @@ def check_cron(cron: str, time_zone: str, now_ms: int) -> None:
     except CronError:
         _check_terms(cron, fields)
         fires = False  # each term is valid, so no month has such a day
+    _check_steps(cron, fields)
     if not fires:
         raise CronError(
             f"cron expression {cron!r} never fires: no date in the next 50 years matches its day "
@@ -172,6 +207,11 @@ def _expanded(cron: str) -> str:
     return _ALIASES.get(cron.strip().lower(), cron)
 
 
+def _with_sunday_last(text: str) -> str:
+    """cronsim reads SUN as 0, which would make SAT-SUN a descending range."""
+    return _RANGE_TO_SUNDAY.sub(r"\1-7", text)
+
+
 def _invalid(cron: str, position: int, why: str) -> CronError:
     message = f"invalid cron expression {cron!r} at position {position}: {why}"
     return CronError(message, "cron", position)
@@ -180,6 +220,8 @@ def _invalid(cron: str, position: int, why: str) -> CronError:
 def _check_fields(cron: str, fields: list[re.Match[str]]) -> None:
     if fields and fields[0][0].startswith("@"):
         raise _invalid(cron, fields[0].start() + 1, f"the aliases are {', '.join(_ALIASES)}")
+    if fields and fields[0][0].upper().startswith(("TZ=", "CRON_TZ=")):
+        raise _invalid(cron, fields[0].start() + 1, "give the time zone separately, in tz or --tz")
     why = f"expected 5 fields ({', '.join(name for name, _ in _FIELDS)}), found {len(fields)}"
     if len(fields) < len(_FIELDS):
         raise _invalid(cron, len(cron) + 1, why)
@@ -187,14 +229,31 @@ def _check_fields(cron: str, fields: list[re.Match[str]]) -> None:
         raise _invalid(cron, fields[5].start() + 1, f"{why}; for seconds, use an interval")
 
 
-def _check_terms(cron: str, fields: list[re.Match[str]]) -> None:
-    """cronsim names only the field that is wrong, so each term is tried by itself."""
-    for index, (field, (name, allowed)) in enumerate(zip(fields, _FIELDS, strict=True)):
+def _terms(fields: list[re.Match[str]]) -> Iterator[tuple[int, int, str]]:
+    """Yield each item of each field's list, after the index of the field and its position."""
+    for index, field in enumerate(fields):
         position = field.start() + 1
         for term in field[0].split(","):
-            try:
-                CronSim(" ".join(term if at == index else "*" for at in range(5)), _PROBE)
-            except CronSimError:
-                why = f"{term!r} is not a valid {name}: use {allowed}, *, a range a-b or a step */n"
-                raise _invalid(cron, position, why) from None
+            yield index, position, term
             position += len(term) + 1
+
+
+def _check_terms(cron: str, fields: list[re.Match[str]]) -> None:
+    """cronsim names only the field that is wrong, so each term is tried by itself."""
+    for index, position, term in _terms(fields):
+        alone = " ".join(term if at == index else "*" for at in range(len(_FIELDS)))
+        try:
+            CronSim(_with_sunday_last(alone), _PROBE)
+        except CronSimError:
+            name, allowed = _FIELDS[index]
+            forms = f"{allowed}, *, an ascending range a-b or a step */n"
+            raise _invalid(cron, position, f"{term!r} is not a valid {name}: use {forms}") from None
+
+
+def _check_steps(cron: str, fields: list[re.Match[str]]) -> None:
+    """Refuse a step such as */90 for minutes, which would fire every 60. The terms are valid."""
+    for index, position, term in _terms(fields):
+        step, most = int(term.partition("/")[2] or 1), _MAX_STEPS[index]
+        if step > most:
+            why = f"a step of the {_FIELDS[index][0]} cannot exceed {most}: use an interval"
+            raise _invalid(cron, position, why)

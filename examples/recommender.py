@@ -41,12 +41,13 @@ class Day:
 
 @dataclass(frozen=True)
 class Candidate:
-    """A trained model, with its hit rate and that of the model in service."""
+    """A trained model, with its hit rate, and the hit rate and date of the model in service."""
 
     date: str
     model: Model
     hit_rate: float
     to_beat: float
+    in_service: str
 
 
 def read_clicks(date: str) -> list[tuple[int, str]]:
@@ -110,7 +111,7 @@ async def evaluate(
     stable = (await load(ctx.client, ROLLOUT)).get("stable")
     in_service = await load(ctx.client, f"recommender/models/{stable}")
     rates = [hit_rate(one, held_out.baskets) for one in (model, in_service)]
-    return Candidate(held_out.date, model, *rates)
+    return Candidate(held_out.date, model, rates[0], rates[1], stable or "")
 
 
 @agent.task()
@@ -124,7 +125,8 @@ async def roll_out(ctx: Context, candidate: Candidate) -> str:
         await ctx.client.kv.put(ROLLOUT, json.dumps(rollout), fence=ctx.fence)
 
     scores = f"model {candidate.date}: hit rate {candidate.hit_rate:.0%} vs {candidate.to_beat:.0%}"
-    if candidate.hit_rate <= candidate.to_beat:
+    is_outdated = candidate.date < candidate.in_service  # a backfill must not bring back old models
+    if is_outdated or candidate.hit_rate <= candidate.to_beat:
         return f"{scores}, not rolled out"
     for share in SHARES:
         await ctx.step(set_share, share)

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from typing import Any, TypedDict, TypeVar, overload
+from datetime import tzinfo
+from typing import Any, Final, TypedDict, TypeVar, overload
 
 from agentnode.base.durations import Duration, to_ms
 from agentnode.handler.registry import Registry
 from agentnode.sdk.function import CoroutineTask, PlainTask, TaskFunction
 from agentnode.sdk.workflow import WorkflowFunction
-from coord.client import Client, Overlap
+from coord.client import Client, NotFoundError, Overlap, PermissionDeniedError, TaskSpec
 from coord.client.schedules.types import overlap_number
 from coord.workflow.problems import did_you_mean
+
+_MAX_MS: Final = 366 * 86_400_000
 
 R = TypeVar("R")
 Scheduled = TypeVar("Scheduled", bound=TaskFunction[..., Any] | WorkflowFunction[..., Any])
@@ -21,7 +24,7 @@ Scheduled = TypeVar("Scheduled", bound=TaskFunction[..., Any] | WorkflowFunction
 class ScheduleOptions(TypedDict, total=False):
     """The keyword options of a schedule. See `client.schedules.put`."""
 
-    tz: str
+    tz: str | tzinfo
     every_ms: Duration
     overlap: Overlap
     catch_up_ms: Duration
@@ -66,13 +69,34 @@ class ScheduleDeclaration:
             target = function.as_scheduled(*args, **kwargs)
         except TypeError as error:
             raise TypeError(f"schedule {name!r}: {error}; check args= and kwargs=") from None
+        task: TaskSpec | None = target.get("task")
+        if task is not None and (task.idempotency_key or task.not_before_unix_ms):
+            raise TypeError(
+                f"schedule {name!r}: idempotency_key and not_before_unix_ms apply to a single "
+                "task, so a scheduled task cannot have them"
+            )
 
         async def put(client: Client) -> str:
+            if task is not None and not self._name:
+                await _check_name_is_free(client, name, task.queue)
             await function.define_limits(client)
             return await client.schedules.put(name, self._cron, **target, **self._options)
 
         self._registry.schedules[name] = put
         return function
+
+
+async def _check_name_is_free(client: Client, name: str, queue: str) -> None:
+    """Two agents may both have a task `cleanup`. One must not replace the other's schedule."""
+    try:
+        other = (await client.schedules.get(name)).task
+    except (NotFoundError, PermissionDeniedError):
+        return
+    if other is not None and other.queue != queue:
+        raise ValueError(
+            f"schedule {name!r} already starts a task on queue {other.queue!r}: pass another "
+            f"name=... to @agent.schedule, or name={name!r} to move it to queue {queue!r}"
+        )
 
 
 def _check(cron: object, options: ScheduleOptions) -> None:
@@ -90,9 +114,10 @@ def _check(cron: object, options: ScheduleOptions) -> None:
     given: Mapping[str, Any] = options
     for name, least in (("every_ms", 100), ("catch_up_ms", 1_000), ("jitter_ms", 0)):
         value = to_ms(given.get(name, least))
-        if not isinstance(value, int) or value < least:
+        if not isinstance(value, int) or not least <= value <= _MAX_MS:
             raise ValueError(
-                f"{name} must be a timedelta or whole milliseconds, at least {least}, not {value!r}"
+                f"{name} must be a timedelta or whole milliseconds, at least {least} and at most "
+                f"366 days, not {value!r}"
             )
     if bool(cron) == ("every_ms" in options):
         raise TypeError("a schedule needs either a cron expression or every_ms")

@@ -35,7 +35,7 @@ async def _store(client: Client, name: str, put: PutSchedule) -> None:
             if not is_worth_repeating(error):
                 log.error("schedule was not stored yet", schedule=name, error=str(error))  # noqa: TRY400
             await asyncio.sleep(_RETRY_S if is_worth_repeating(error) else _REFUSED_S)
-        except Exception:  # the function of its workflow has failed
+        except Exception:  # its name is taken, or the function of its workflow has failed
             log.exception("schedule was not stored", schedule=name)
             return
         else:

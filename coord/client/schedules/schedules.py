@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import datetime, tzinfo
 from typing import Any, Final
 
 from coord.client.context import ClientContext
@@ -59,7 +59,7 @@ class Schedules:
         name: str,
         cron: str = "",
         *,
-        tz: str = "",
+        tz: str | tzinfo = "",
         every_ms: Duration = 0,
         task: TaskSpec | None = None,
         workflow: AnyDefinition | None = None,
@@ -74,9 +74,9 @@ class Schedules:
     ) -> str:
         """Create a schedule or replace its settings. Returns "created", "updated" or "unchanged".
 
-        Give either `cron`, with an IANA zone in `tz` (default: UTC), or `every_ms`. Give either a
-        `task`, or a `workflow` with the `input`, `attributes` and `retention_ms` of
-        `workflows.start`.
+        Give either `cron`, with an IANA zone name or a `ZoneInfo` in `tz` (default: UTC), or
+        `every_ms`. Give either a `task`, or a `workflow` with the `input`, `attributes` and
+        `retention_ms` of `workflows.start`.
 
         `overlap` decides what happens while the previous run has not finished. A run starts up to
         `jitter_ms` after its due time, and is missed if it cannot start within `catch_up_ms`
@@ -87,7 +87,7 @@ class Schedules:
         """
         spec = pb.ScheduleSpec(
             cron=cron,
-            time_zone=tz,
+            time_zone=str(tz) if isinstance(tz, tzinfo) else tz,
             every_ms=to_ms(every_ms),
             overlap=_overlap(overlap),
             catch_up_ms=to_ms(catch_up_ms),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import datetime, tzinfo
 
 from coord.client.durations import Duration
 from coord.client.schedules import schedules as _async
@@ -34,7 +34,7 @@ class Schedules:
         name: str,
         cron: str = "",
         *,
-        tz: str = "",
+        tz: str | tzinfo = "",
         every_ms: Duration = 0,
         task: TaskSpec | None = None,
         workflow: AnyDefinition | None = None,
@@ -49,9 +49,9 @@ class Schedules:
     ) -> str:
         """Create a schedule or replace its settings. Returns "created", "updated" or "unchanged".
 
-        Give either `cron`, with an IANA zone in `tz` (default: UTC), or `every_ms`. Give either a
-        `task`, or a `workflow` with the `input`, `attributes` and `retention_ms` of
-        `workflows.start`.
+        Give either `cron`, with an IANA zone name or a `ZoneInfo` in `tz` (default: UTC), or
+        `every_ms`. Give either a `task`, or a `workflow` with the `input`, `attributes` and
+        `retention_ms` of `workflows.start`.
 
         `overlap` decides what happens while the previous run has not finished. A run starts up to
         `jitter_ms` after its due time, and is missed if it cannot start within `catch_up_ms`

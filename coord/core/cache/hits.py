@@ -14,6 +14,7 @@ from coord.core.blobs.attaching import RESULT
 from coord.core.blobs.store import DELETED, Blob
 from coord.core.cache.entries import span_of
 from coord.core.cache.state import Entry, EntryKey, candidate_key, turn_key
+from coord.core.schedules.records import DUE_LABEL
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import MAX_VERSIONS, version_in
 from coord.core.tasks.queues.records import Queue
@@ -40,6 +41,9 @@ def look_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task, *, hedge
         task.cache_key = digest_of_payload(task.payload)
     else:
         task.cache_key = tables.flows.digest_of_input(ctx, task)
+    due = dict(task.labels).get(DUE_LABEL) if task.labels else None
+    if task.cache_key and due is not None:  # an implicit argument: `ctx.due_time`
+        task.cache_key = b"s" + key_of(task.cache_key + due.encode())
     if not task.cache_key or task.options.delay_ms or task.options.not_before_unix_ms:
         return False
     key = _find(ctx, tables, task)

@@ -10,7 +10,7 @@ from coord.core.base.names import end_of
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import duration_text
-from coord.core.schedules.records import Schedule
+from coord.core.schedules.records import Overlap, Schedule
 from coord.core.schedules.runs import run_id_of
 from coord.core.schedules.state import is_blocked, schedule_tables
 from coord.core.state import State
@@ -54,6 +54,9 @@ def status_of(
         return Status("waiting", f"the run that was due {late} ago waits for {run_id_of(run)}")
     if run is not None and schedule.backfill is not None:
         return Status("waiting", f"the backfill waits for {run_id_of(run)}")
+    skips = run is not None and not run.is_backfill and schedule.policy.overlap == Overlap.SKIP
+    if run is not None and skips and schedule.skipped and schedule.after_ms > run.due_ms:
+        return Status("waiting", f"due times are skipped until {run_id_of(run)} has finished")
     if schedule.after_ms > now_ms + _CLOCK_SLACK_MS:
         return Status(
             "waiting",

@@ -22,6 +22,7 @@ from coord.core.schedules.records import (
     encode_schedule,
 )
 from coord.core.state import State
+from coord.core.workflows.lifecycle.transitions import has_pending_handlers
 from coord.core.workflows.state.records import GOES_ON, TERMINAL
 from coord.core.workflows.state.tables import FlowTables
 
@@ -69,7 +70,9 @@ class ScheduleTables:
             return None
         if run.workflow_id:
             workflow = self.flows.workflows.get(run.serial)
-            return None if workflow is None or workflow.state in TERMINAL else run
+            if workflow is None:
+                return None
+            return run if workflow.state not in TERMINAL or has_pending_handlers(workflow) else None
         task = self.tasks.tasks.get(run.serial)
         return None if task is None or task.finished else run
 
@@ -80,7 +83,7 @@ class ScheduleTables:
             return True
         if overlap != Overlap.CANCEL or not run.workflow_id:
             return False
-        return self.flows.workflows[run.serial].state not in GOES_ON  # it is stopping
+        return self.flows.workflows[run.serial].state not in GOES_ON  # stopping or cleaning up
 
     def enter(self, schedule: Schedule) -> None:
         """Add a schedule to the derived data, after it was created or changed."""

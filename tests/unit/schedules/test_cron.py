@@ -32,6 +32,9 @@ def local_times(cron: str, zone: str, after: str, count: int) -> list[str]:
         ("30 2 * * *", "2030-10-26T12:00Z", ["27 02:30+0200", "28 02:30+0100"]),
         ("30 2 * * *", "2030-10-27T02:10+01:00", ["28 02:30+0100"]),
         ("30 * * * *", "2030-10-27T00:00Z", ["27 02:30+0200", "27 02:30+0100", "27 03:30+0100"]),
+        ("* 2 27 10 *", "2030-10-27T02:58+02:00", ["27 02:59+0200", "27 02:00+0100"]),
+        ("0 9 * * sat-Sun", "2030-01-01T12:00Z", ["05 09:00+0100", "06 09:00+0100"]),
+        ("0 9 * * SUN-SUN", "2030-01-01T12:00Z", ["06 09:00+0100", "13 09:00+0100"]),
         ("@DAILY", "2030-01-01T12:00Z", ["02 00:00+0100"]),
     ],
 )
@@ -59,18 +62,43 @@ def test_a_leader_that_takes_over_at_any_moment_finds_the_same_times(zone, start
 
 
 @pytest.mark.parametrize(
+    ("zone", "start"),
+    [
+        ("Australia/Lord_Howe", "2030-10-05T12:00Z"),  # half an hour is skipped
+        ("Australia/Lord_Howe", "2030-04-06T12:00Z"),  # and repeated
+        ("Pacific/Chatham", "2030-09-28T10:00Z"),  # the clocks change at 02:45
+        ("Antarctica/Troll", "2030-10-26T20:00Z"),  # two hours are repeated
+        ("America/Havana", "2030-03-10T00:00Z"),  # midnight is skipped
+    ],
+)
+@pytest.mark.parametrize("hours", [(0, 3, 6), (1, 2)], ids=str)
+def test_a_wildcard_fires_whenever_the_local_clock_matches(zone, start, hours):
+    quarters = range(ms(start) + 900_000, ms(start) + 12 * 3_600_000, 900_000)
+    tz = zone_of(zone)
+    expected = [one for one in quarters if datetime.fromtimestamp(one / 1_000, tz).hour in hours]
+    calendar = calendar_of(f"*/15 {','.join(map(str, hours))} * * *", zone, 0)
+    assert list(islice(calendar.after(ms(start)), len(expected))) == expected
+    assert [next(calendar.after(one)) for one in expected[:-1]] == expected[1:]
+
+
+@pytest.mark.parametrize(
     ("cron", "zone", "field", "position", "words"),
     [
         ("0 25 * * *", "", "cron", 3, "'25' is not a valid hour: use 0-23"),
         ("0  1,2,x * * *", "", "cron", 8, "'x' is not a valid hour"),
         ("*/0 * * * *", "", "cron", 1, "not a valid minute"),
         ("0 0 * * FRI-MON", "", "cron", 9, "not a valid day of week"),
+        ("0 0 * * FRI-SUN,8", "", "cron", 17, "not a valid day of week"),
+        ("*/90 * * * *", "", "cron", 1, "cannot exceed 60: use an interval"),
+        ("0 1,*/36 * * *", "", "cron", 5, "a step of the hour cannot exceed 24"),
+        ("CRON_TZ=UTC 0 3 * * *", "", "cron", 1, "give the time zone separately"),
         ("0 0 ? * ²L", "", "cron", 5, "not a valid day of month"),
         ("0 3 * *", "", "cron", 8, "expected 5 fields"),
         ("0 0 3 * * *", "", "cron", 11, "for seconds, use an interval"),
         ("@reboot", "", "cron", 1, "the aliases are @hourly"),
         ("0 0 30 2 *", "", "cron", 0, "never fires"),
         ("0 0 */31 2 MON#5", "", "cron", 0, "never fires"),
+        ("*/30 2 * 3 0L", BERLIN, "cron", 0, "never fires"),  # only in the skipped hour
         ("@daily", "Europe/Berlim", "time_zone", 13, "did you mean 'Europe/Berlin'?"),
         ("@daily", "new york", "time_zone", 1, "did you mean 'America/New_York'?"),
         ("@daily", "../zones", "time_zone", 1, "use a name like"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from zoneinfo import ZoneInfo
 
 import pytest
 from structlog.testing import capture_logs
@@ -45,7 +46,7 @@ async def due_minutes(client: Client, queue: str = "q") -> list[float]:
 def nightly(seen: list, cron: str = "30 2 * * *", text: str = "v1") -> Agent:
     agent = Agent()
 
-    @agent.schedule(cron, tz="Europe/Berlin", args=[text])
+    @agent.schedule(cron, tz=ZoneInfo("Europe/Berlin"), args=[text])
     async def report(ctx: Context, text: str) -> None:
         seen.append((ctx.schedule, f"{ctx.due_time:%d %H:%M %Z}", text))
 
@@ -126,6 +127,62 @@ async def test_overlapping_workflows_and_their_due_times(cluster, overlap, expec
     assert (found.workflow, found.skipped) == ("outer", 2 if overlap == "skip" else 0)
     if overlap == "queue":
         assert found.explanation == f"the run that was due 60 s ago waits for {found.last_run_id}"
+    if overlap == "skip":
+        assert found.explanation == f"due times are skipped until {found.last_run_id} has finished"
+
+
+@pytest.mark.parametrize("overlap", ["queue", "cancel"])
+async def test_the_next_run_waits_for_the_exit_handler(cluster, overlap):
+    agent, seen = Agent(), []
+
+    @agent.task()
+    async def tear_down(ctx: Context) -> None:
+        await ctx.sleep(90_000)
+        seen.append("tear down")
+
+    @agent.task()
+    async def set_up() -> None:
+        seen.append("set up")
+
+    @agent.schedule(every_ms=minutes(1), overlap=overlap)
+    @agent.workflow(on_exit=tear_down)
+    def pipeline():
+        return set_up.node()
+
+    cluster.work(agent)
+    await cluster.advance(seconds=155)
+    assert seen == ["set up", "tear down", "set up"]
+
+
+async def test_the_cache_keeps_the_results_of_due_times_apart(cluster):
+    agent, seen = Agent(), []
+
+    @agent.schedule(every_ms=minutes(1), paused=True)
+    @agent.task(cache_ms=hours(1))
+    async def report(ctx: Context) -> None:
+        seen.append(ctx.due_time.minute)
+
+    cluster.work(agent)
+    await cluster.settle()
+    for _ in range(2):
+        await cluster.client.schedules.backfill("report", START - timedelta(minutes=2), START)
+        await cluster.settle()
+    assert sorted(seen) == [58, 59]
+
+
+async def test_a_default_name_does_not_replace_the_schedule_of_another_queue(cluster):
+    async def cleanup() -> None: ...
+
+    async def deploy(queue: str, name: str = "") -> dict[str, str]:
+        agent = Agent(queue=queue)
+        agent.schedule("@daily", name=name)(cleanup)
+        return await agent.put_schedules()
+
+    await deploy("billing")
+    with pytest.raises(ValueError, match="already starts a task on queue 'billing'"):
+        await deploy("search")
+    assert await deploy("billing") == {"cleanup": "unchanged"}
+    assert await deploy("search", name="cleanup") == {"cleanup": "updated"}
 
 
 async def test_jitter_spreads_the_starts_and_keeps_the_due_times(cluster):
@@ -306,12 +363,15 @@ def test_mistakes_in_a_declaration_are_reported_at_import():
 
     def job(count: int) -> None: ...
 
+    keyed = agent.task(name="keyed")(job).options(idempotency_key="k")
     for declare, words in (
         (lambda: agent.schedule("61 * * * *"), "at position 1"),
         (lambda: agent.schedule(job), "write @agent.schedule"),
         (agent.schedule, "either a cron expression or every_ms"),
         (lambda: agent.schedule(every=hours(1)), "did you mean 'every_ms'"),
         (lambda: agent.schedule(every_ms=60), "at least 100"),
+        (lambda: agent.schedule(every_ms=timedelta(days=400)), "at most 366 days"),
+        (lambda: agent.schedule("@daily", args=[1])(keyed), "apply to a single task"),
         (lambda: agent.schedule("@daily", overlap="drop"), "overlap must be"),
         (lambda: agent.schedule("@daily")(job), "schedule 'job'.*missing.*'count'"),
     ):

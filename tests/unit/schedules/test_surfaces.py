@@ -87,6 +87,9 @@ async def test_the_recommender_is_backfilled_and_then_retrained_every_night(caps
         assert len(set(answers)) == 2
         trained = await cluster.client.tasks.list("recommender")
         assert [one.type for one in trained].count("train") == 3 * recommender.SHARDS
+        await cluster.advance(seconds=1)
+        old = recommender.Candidate("2029-12-01", {}, 0.9, 0.1, "2029-12-31")
+        assert "not rolled out" in await (await recommender.roll_out.submit(old)).result()
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ from coord.core.workflows.definitions.model import options_of
 from coord.core.workflows.errors import node_not_open, reason_of
 from coord.core.workflows.evaluation.node_tasks import make_task, refuse_task
 from coord.core.workflows.evaluation.outcomes import Trace, trace_of
-from coord.core.workflows.lifecycle.transitions import ITSELF, By, arm, finish
+from coord.core.workflows.lifecycle.transitions import ITSELF, By, arm, finish, wake_schedule
 from coord.core.workflows.state.history import note, user_of
 from coord.core.workflows.state.records import (
     HANDLER_NODE,
@@ -250,6 +250,7 @@ def _finish_handler(
     note(ctx, tables, workflow, kind, -1, by.actor, by.token, run.name)
     workflow.ended_ms = ctx.now_ms
     _update_handler(ctx, workflow, run)
+    wake_schedule(tables, workflow)
     tables.jobs.append(Job(JobKind.HANDLERS, workflow.serial))
 
 

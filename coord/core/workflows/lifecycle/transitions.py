@@ -193,12 +193,17 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
         leave_line(ctx, tables, workflow)
     arm(ctx, workflow)
     ctx.emit(WorkflowEvent.ENDED, workflow.name)
-    if workflow.serial in tables.tasks.end_watchers:
-        tables.tasks.end_watchers.pop(workflow.serial)()
+    wake_schedule(tables, workflow)
     tables.tasks.family.child_ended(workflow.serial, WORKFLOW_SIGNAL + workflow.name[1])
     parent, place, _ = workflow.parent
     if parent and not workflow.abandoned:
         tables.jobs.append(Job(JobKind.CHILD_ENDED, parent, place, workflow.serial))
+
+
+def wake_schedule(tables: FlowTables, workflow: Workflow) -> None:
+    """Wake the schedule that waits for a finished workflow, once its handlers have finished too."""
+    if workflow.serial in tables.tasks.end_watchers and not has_pending_handlers(workflow):
+        tables.tasks.end_watchers.pop(workflow.serial)()
 
 
 def arm(ctx: Context, workflow: Workflow) -> None:
