@@ -13,7 +13,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
-from agentnode.sdk.function import CoroutineTask, P, PlainTask, R
+from agentnode.sdk.function import CoroutineTask, P, PlainTask, R, TaskFunction
 from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
 from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
@@ -223,6 +223,7 @@ class Agent:
         options: FunctionOptions,
         function: Callable[..., Any],
     ) -> PlainTask[..., Any] | CoroutineTask[..., Any]:
+        _refuse_declared(function)
         if not inspect.isfunction(function):
             raise TypeError(f"a task must be a function, not {function!r}")
         name = name or function.__name__
@@ -271,6 +272,7 @@ class WorkflowDeclaration:
     def __call__(self, function: Callable[P, Any], /) -> WorkflowFunction[P, Any]: ...
     def __call__(self, function: Callable[..., Any], /) -> Any:
         """Return the workflow that the function describes."""
+        _refuse_declared(function)
         if not inspect.isfunction(function) or inspect.iscoroutinefunction(function):
             raise TypeError(
                 f"a workflow must be defined by a plain function (`def`), not by {function!r}"
@@ -307,3 +309,11 @@ class Declaration:
     def __call__(self, function: Callable[..., Any], /) -> Any:
         """Register the function, and return it as a task function."""
         return self._add(function)
+
+
+def _refuse_declared(function: object) -> None:
+    if isinstance(function, TaskFunction):
+        raise TypeError(
+            f"{function.name!r} is already a task: declare it once, and put @agent.schedule above "
+            "@agent.task() or @agent.workflow()"
+        )

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any, Final
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import typer
 
@@ -302,6 +304,18 @@ def _next(one: Schedule) -> str:
     return utc_time(one.next_unix_ms[0]) if one.next_unix_ms and not one.paused else ""
 
 
+def _local_times(one: Schedule) -> str:
+    """Return the next due times in the schedule's zone, or "" if that is UTC or unknown here."""
+    if one.tz in {"", "UTC"}:
+        return ""
+    try:
+        zone = ZoneInfo(one.tz)
+    except ZoneInfoNotFoundError:
+        return ""
+    times = [datetime.fromtimestamp(due_ms // 1_000, zone) for due_ms in one.next_unix_ms]
+    return ", ".join(f"{due:%a %Y-%m-%d %H:%M %Z}" for due in times)
+
+
 def _json(one: Schedule) -> dict[str, Any]:
     shown: dict[str, Any] = asdict(one) | bytes_json("input", one.input)
     if one.task is not None:
@@ -326,6 +340,7 @@ def _facts(one: Schedule) -> dict[str, object]:
         "jitter": period_text(one.jitter_ms) if one.jitter_ms else "",
         "author": one.author,
         "next": "" if one.paused else ", ".join(map(utc_time, one.next_unix_ms)),
+        "next (local)": "" if one.paused else _local_times(one),
         "last run": last,
         "runs": f"{one.started} started, {one.skipped} skipped, {one.missed} missed",
         "last error": "" if one.last_error in one.explanation else one.last_error,

@@ -372,6 +372,8 @@ def test_mistakes_in_a_declaration_are_reported_at_import():
         (lambda: agent.schedule(every_ms=60), "at least 100"),
         (lambda: agent.schedule(every_ms=timedelta(days=400)), "at most 366 days"),
         (lambda: agent.schedule("@daily", args=[1])(keyed), "apply to a single task"),
+        (lambda: agent.task()(keyed), "put @agent.schedule above"),
+        (lambda: agent.workflow()(keyed), "put @agent.schedule above"),
         (lambda: agent.schedule("@daily", overlap="drop"), "overlap must be"),
         (lambda: agent.schedule("@daily")(job), "schedule 'job'.*missing.*'count'"),
     ):

@@ -33,6 +33,7 @@ async def test_the_programs_and_commands_of_the_guide():
         assert "cleanup created; next run: " in printed
         assert "0 3 * * * (Europe/Berlin)" in printed
         assert "digest-ada" in printed
+        assert "08:00 JST, Mon " in await shell.run("coord schedule get digest-ada")
         printed = await shell.run(GUIDE.block("coord schedule pause"))
         assert "nightly_report: backfilling 7 due times" in printed
         found = json.loads(await shell.run("coord schedule get cleanup -o json"))
