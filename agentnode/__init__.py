@@ -8,6 +8,7 @@ import agentnode.command  # noqa: F401
 from agentnode.base.durations import days, hours, minutes, permille, seconds
 from agentnode.config import WorkerConfig
 from agentnode.errors import (
+    InsideStepError,
     InvalidMessageError,
     NotConnectedError,
     Overloaded,
@@ -63,6 +64,7 @@ __all__ = [
     "ExecRunner",
     "FunctionOptions",
     "Handle",
+    "InsideStepError",
     "InvalidMessageError",
     "Item",
     "Message",

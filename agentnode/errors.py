@@ -117,6 +117,11 @@ class StepRunningError(Exception):
         self.key = key
 
 
+class InsideStepError(RuntimeError):
+    """A call that suspends or restarts the task, such as `ctx.wait` or `ctx.call`, was made inside
+    a step or side effect. Make it in the handler instead."""
+
+
 class TaskSuspended(BaseException):
     """Unwinds a handler when its task suspends, as in `ctx.wait` or `ctx.sleep`. The handler
     restarts from the beginning when the wait ends. `except Exception` does not catch this. In a

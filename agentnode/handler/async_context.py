@@ -91,7 +91,8 @@ class AsyncTaskContext(BaseContext):
         """Run a function as a durable step, whose recorded outcome is returned when the handler
         restarts. Accepts a coroutine function, or a plain function that does not block. Concurrent
         steps finish in the same order on every replay. See `TaskContext.step`."""
-        return self._step(self._run.origin(), function, args, kwargs, key)
+        origin = self._run.origin()
+        return self._run.to_await(self._step(origin, function, args, kwargs, key), origin)
 
     @overload
     def once(
@@ -119,7 +120,8 @@ class AsyncTaskContext(BaseContext):
     ) -> Coroutine[Any, Any, Any]:
         """Run a coroutine function as a side effect, at most once across all attempts of this task.
         See `TaskContext.once`."""
-        return self._once(self._run.origin(), act, args, kwargs, key, repeatable)
+        origin = self._run.origin()
+        return self._run.to_await(self._once(origin, act, args, kwargs, key, repeatable), origin)
 
     @overload
     def wait(

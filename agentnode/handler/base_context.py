@@ -23,7 +23,7 @@ from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
 from agentnode.base.spending import knows_its_step
-from agentnode.errors import TaskCancelledError, TaskRestarting
+from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.replay.run import Run
@@ -171,7 +171,7 @@ class BaseContext:
         """
         step = current_step()
         if step is not None and step.running:
-            raise RuntimeError(f"ctx.restart cannot be called inside {step.call}")
+            raise InsideStepError(f"ctx.restart cannot be called inside {step.call}")
         if self.task_id == "local":
             raise RuntimeError("ctx.restart needs a worker, but this function was called directly")
         raise TaskRestarting(args, kwargs)

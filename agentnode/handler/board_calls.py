@@ -21,7 +21,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState
-from agentnode.errors import NotConnectedError, PermanentError, WaitTimeoutError
+from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, WaitTimeoutError
 from agentnode.handler.messages import watched
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
@@ -152,7 +152,7 @@ class BoardCalls:
         self, origin: Origin, key: str, condition: Condition, timeout_ms: int | None
     ) -> BoardEntry:
         if origin.scope is not None and origin.scope.running:
-            raise RuntimeError(
+            raise InsideStepError(
                 f"{origin.scope.call} is still running, and a watch inside it would cut it off:"
                 " watch the board in the handler, outside the step"
             )

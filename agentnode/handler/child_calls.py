@@ -22,7 +22,7 @@ import structlog
 
 from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
-from agentnode.errors import PermanentError, WaitTimeoutError
+from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
 from agentnode.handler.child_kinds import FAILURES, ChildKind
 from agentnode.replay import signals
 from agentnode.replay.branches import Origin
@@ -62,7 +62,7 @@ class ChildCall(Generic[R]):
     async def start(self, origin: Origin) -> None:
         """Create the child, unless an earlier run has done so."""
         if origin.scope is not None and origin.scope.running:
-            raise RuntimeError(
+            raise InsideStepError(
                 f"{self.kind.name} cannot be a child of {origin.scope.call}, because a step cannot"
                 " suspend: use ctx.call and ctx.start in the handler, outside the step"
             )

@@ -28,6 +28,7 @@ from agentnode.base.ports import CoordError, JournalEntry, JournalState
 from agentnode.base.tracing import message_headers, note_message
 from agentnode.base.values import ValueType, to_message
 from agentnode.errors import (
+    InsideStepError,
     InvalidMessageError,
     PermanentError,
     TaskCancelledError,
@@ -151,7 +152,7 @@ class Messages:
         """See `TaskContext.request`."""
         scope = self._origin.scope
         if scope is not None and scope.running:
-            raise RuntimeError(
+            raise InsideStepError(
                 f"{scope.call} is still running, and a step cannot suspend: use ctx.request in the"
                 " handler, outside the step"
             )

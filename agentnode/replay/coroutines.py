@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import (
+    InsideStepError,
     PermanentError,
     ReplayError,
     SideEffectNotDoneError,
@@ -90,7 +91,7 @@ class DurableCall:
         replayed."""
         scope = self._origin.scope
         if scope is not None and scope.running:
-            raise RuntimeError(
+            raise InsideStepError(
                 f"{scope.call} is still running, and a wait inside it would cut it off: wait in"
                 " the handler, outside the step"
             )
@@ -213,7 +214,10 @@ class DurableCall:
     async def _invoke(self) -> Any:
         with Scope(self._run, self._call, self._slot):
             value = self._call.invoke()
-            return await value if inspect.isawaitable(value) else value
+            value = await value if inspect.isawaitable(value) else value
+        if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
+            raise error
+        return value
 
     async def _run_step(self) -> Any:
         try:

@@ -26,6 +26,7 @@ from agentnode.base.outcome import (
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation, exposed
 from agentnode.errors import (
+    PermanentError,
     ReplayError,
     StepFailedError,
     StepRunningError,
@@ -44,6 +45,7 @@ from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
+from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
 from coord import clock
 from coord.client.journal_types import JournalCall, split_key
@@ -90,6 +92,8 @@ class Run:
         self._escaped: BaseException | None = None
         self.has_ended = False
         self._has_warned = False
+        self._thread = threading.get_ident()
+        self.thread_calls = ThreadCalls()
         # ---- for `agentnode.handler.messages`
         self.has_received = False
         self.observed: set[str] = set()  # the keys of the messages that the handler has seen
@@ -169,7 +173,10 @@ class Run:
             if self._suspended_for is not None:
                 # The worker drops a result with a warning, because it no longer has the lease.
                 return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
-            if (broken := self._broken or self._lost_type()) is not None:
+            broken: PermanentError | None = self._broken or self._lost_type()
+            if broken is None and self.thread_calls and isinstance(outcome, Done):
+                broken = self.thread_calls.forgotten(None)
+            if broken is not None:
                 give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
                 outcome = from_exception(broken, ())
             if self.output is not None:
@@ -225,6 +232,12 @@ class Run:
         """Return where the current call is made."""
         scope = current_step()
         return self.branches.origin(scope if scope is not None and scope.owner is self else None)
+
+    def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
+        """Return a call of an async handler, and note it if a thread has made it."""
+        if threading.get_ident() != self._thread:
+            self.thread_calls[call] = origin.scope
+        return call
 
     def check(self) -> None:
         """Raise an exception if no call may start."""
