@@ -9,17 +9,17 @@ from typing import Any, Final
 
 from agents import Agent, AgentsException, Model, RunConfig, Runner, RunResult, RunState
 
-from agentnode import PermanentError, RetryLater, ServiceFault, TaskCancelledError
+from agentnode import PermanentError
 from coord.client import CoordError
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.openai_agents import approvals
+from coord.integrations.openai_agents.errors import FOR_THE_WORKER, unwrapped
 from coord.integrations.openai_agents.models import JournaledModel, JournaledProvider
 from coord.integrations.openai_agents.run import Run, running
 from coord.integrations.openai_agents.session import CoordSession
 from coord.integrations.openai_agents.tools import journaled_tool
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
-_FOR_THE_WORKER: Final = (CoordError, PermanentError, RetryLater, ServiceFault, TaskCancelledError)
 _ORIGINAL: Final = "_coord_original"
 
 
@@ -50,7 +50,7 @@ async def run_agent(
     if ctx is None:
         raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")
     config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
-    _check_replayable(input, session, config)
+    _check_arguments(agent, input, session, config)
     durable = _JournaledAgents().of(agent)
     run = Run(await AgentSteps.begin(ctx, agent.name, input), check_budgets(budget), stream)
     provider = JournaledProvider(config.model_provider)
@@ -70,15 +70,18 @@ async def run_agent(
                 result = await Runner.run(durable, state, **options)
             return result
     except AgentsException as error:
-        if isinstance(error.__cause__, _FOR_THE_WORKER):  # the SDK wraps what a tool raises
-            raise error.__cause__ from error.__cause__.__cause__
+        if isinstance(cause := unwrapped(error), (CoordError, *FOR_THE_WORKER)):
+            raise cause from cause.__cause__
         raise
     finally:
         if not isinstance(run_config, RunConfig) and "model_provider" not in (run_config or {}):
             await config.model_provider.aclose()
 
 
-def _check_replayable(given: object, session: object, config: RunConfig) -> None:
+def _check_arguments(agent: object, given: object, session: object, config: RunConfig) -> None:
+    if not isinstance(agent, Agent):
+        kind = f"{type(agent).__module__.partition('.')[0]}.{type(agent).__name__}"
+        raise PermanentError(f"the first argument of run_agent must be an agents.Agent, not {kind}")
     if isinstance(given, RunState):
         raise PermanentError(
             "run_agent resumes from the task's journal and waits for approvals itself: pass the"

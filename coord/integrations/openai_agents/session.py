@@ -23,6 +23,7 @@ from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError
 from coord.client.sync import Client as BlockingClient
 from coord.integrations.agent_steps import digest
 from coord.integrations.connection import Connection
+from coord.integrations.keys import check_prefix
 from coord.integrations.openai_agents.run import current_run
 
 _MAX_INLINE_BYTES: Final = 262_144
@@ -50,7 +51,7 @@ class CoordSession:
             raise ValueError(f"session_id must be a string of 1 to {_MAX_ID_BYTES} bytes")
         self.session_id = session_id
         self.session_settings = session_settings
-        self._prefix = prefix
+        self._prefix = check_prefix(prefix)
         self._connection = Connection(client, "CoordSession")
 
     async def get_items(self, limit: int | None = None) -> list[Any]:

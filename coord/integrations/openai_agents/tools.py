@@ -7,26 +7,23 @@ import inspect
 import json
 from typing import Any, Final
 
-import pydantic_core
 from agents import (
     ApplyPatchTool,
     ComputerTool,
     CustomTool,
     FunctionTool,
     LocalShellTool,
-    ToolOutputFileContent,
-    ToolOutputImage,
-    ToolOutputText,
     Usage,
 )
 from agents.agent_tool_state import get_agent_tool_state_scope, peek_agent_tool_run_result
 from agents.usage import deserialize_usage, serialize_usage
 
 from agentnode import PermanentError
+from coord.integrations.openai_agents import outputs
+from coord.integrations.openai_agents.errors import passing_errors_on
 from coord.integrations.openai_agents.run import Run, current_run
 
 _LOCAL_TOOLS: Final = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool)
-_STRUCTURED: Final = (ToolOutputFileContent, ToolOutputImage, ToolOutputText)
 # The SDK sets this on the context if the output is its own error message, which has no schema.
 _IS_ERROR: Final = "_function_tool_default_failure_handled"
 
@@ -52,7 +49,7 @@ def journaled_tool(tool: Any) -> Any:
         setattr(context, _IS_ERROR, record.get("is_error", False))
         if "usage" in record:
             context.usage.add(deserialize_usage(record["usage"]))
-        return record["output"]
+        return outputs.output_in(tool, record)
 
     async def needs_approval(context: Any, parameters: Any, call_id: str) -> bool:
         run = current_run()
@@ -74,7 +71,7 @@ async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, 
     shared, own = context.usage, Usage()
     context.usage = own
     try:
-        output = await tool.on_invoke_tool(context, arguments)
+        output = await passing_errors_on(tool).on_invoke_tool(context, arguments)
     finally:
         context.usage = shared
         run.charge(own)
@@ -85,7 +82,7 @@ async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, 
             f"the agent behind tool {tool.name!r} needs an approval, but a tool call is one step"
             " and cannot wait: set needs_approval on that tool itself, or use a handoff"
         )
-    record = {"output": _plain(output, has_schema=tool.output_json_schema is not None)}
+    record = outputs.record_of(tool, output)
     if getattr(context, _IS_ERROR, False):
         record["is_error"] = True
     if own.requests:
@@ -102,15 +99,3 @@ async def _ask_policy(tool: Any, context: Any, parameters: Any, call_id: str) ->
         return True
     answer = tool.needs_approval(context, parameters, call_id)
     return bool(await answer if inspect.isawaitable(answer) else answer)
-
-
-def _plain(output: Any, *, has_schema: bool) -> Any:
-    """Return an output as JSON data from which the SDK makes the same message to the model."""
-    parts = output if isinstance(output, list | tuple) else [output]
-    if has_schema or (parts and all(isinstance(part, _STRUCTURED) for part in parts)):
-        return pydantic_core.to_jsonable_python(output, by_alias=True)
-    try:
-        plain = json.loads(json.dumps(output, allow_nan=False))
-    except (TypeError, ValueError):
-        return str(output)
-    return plain if str(plain) == str(output) else str(output)

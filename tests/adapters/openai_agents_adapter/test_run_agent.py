@@ -235,7 +235,7 @@ async def test_a_tool_that_timed_out_times_out_on_replay(cluster: LocalCluster) 
 async def test_a_tool_can_ask_for_a_later_retry(cluster: LocalCluster) -> None:
     errors = [Overloaded(retry_after_ms=hours(2))]
 
-    @function_tool(failure_error_function=None)
+    @function_tool
     async def busy() -> str:
         if errors:
             raise errors.pop()
@@ -244,6 +244,64 @@ async def test_a_tool_can_ask_for_a_later_retry(cluster: LocalCluster) -> None:
     agent = agents.Agent(name="a", model=calling(("busy", {})), tools=[busy])
     assert await (await submit(cluster, replayed(agent), max_attempts=1)).result() == "done"
     assert cluster.now.hour >= 3
+
+
+async def pay_slowly() -> None:
+    await asyncio.sleep(100)
+
+
+async def interrupted() -> None:
+    await current_context().once(pay_slowly, key="pay")
+
+
+async def waiting() -> None:
+    await current_context().wait("go")
+
+
+def not_awaiting() -> str:
+    current_context().once(pay_slowly, key="pay")
+    return "paid"
+
+
+@pytest.mark.parametrize(
+    ("function", "message"),
+    [
+        (interrupted, "side effect 'pay' was started"),
+        (waiting, "wait in the handler"),
+        (not_awaiting, "ctx.once was called in a thread and never awaited"),
+    ],
+)
+async def test_the_model_is_not_told_what_the_operator_must_know(
+    cluster: LocalCluster, function: Any, message: str
+) -> None:
+    tool = function_tool(function, name_override="refund")
+    agent = agents.Agent(name="a", model=calling(("refund", {})), tools=[tool])
+    handle = await submit(cluster, replayed(agent), attempt_timeout_ms=5_000, max_attempts=2)
+    with pytest.raises(TaskFailedError, match=message):
+        await handle.result()
+
+
+async def test_a_rate_limit_in_a_tool_is_waited_out(cluster: LocalCluster) -> None:
+    model = OpenAIChatCompletionsModel("test", ChatApi(rate_limited(60), "Hello").client)
+    expert = agents.Agent(name="expert", model=model).as_tool("expert", "Knows things")
+    agent = agents.Agent(name="a", model=calling(("expert", {"input": "Help"})), tools=[expert])
+    assert await (await submit(cluster, replayed(agent), max_attempts=1)).result() == "Hello"
+
+
+async def test_an_annotated_output_keeps_its_class(cluster: LocalCluster) -> None:
+    @function_tool
+    async def weigh() -> list[Parcel]:
+        return [Parcel(3)]
+
+    agent, seen = agents.Agent("a", model=calling(("weigh", {})), tools=[weigh]), []
+    agent.tool_use_behavior, agent.output_type = "stop_on_first_tool", list[Parcel]
+
+    async def handler(ctx: Context) -> None:
+        seen.append((await run_agent(agent, "Weigh it")).final_output)
+        await ctx.sleep(hours(1))
+
+    await (await submit(cluster, handler)).result()
+    assert seen == [[Parcel(3)]] * 2
 
 
 class Server(MCPServer):
@@ -329,6 +387,7 @@ async def test_what_a_restart_would_get_wrong_is_refused(cluster: LocalCluster) 
     nested = Desk().clerk.as_tool("clerk", "Refunds")
     cases = {
         "calls of a ShellTool": replayed(plain.clone(tools=[shell])),
+        r"not agentnode\.Agent": replayed(Agent()),
         "needs a CoordSession": replayed(plain, session=object()),
         "behind tool 'clerk' needs an approval": replayed(plain.clone(tools=[nested])),
     }

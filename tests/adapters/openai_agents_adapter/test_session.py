@@ -145,5 +145,7 @@ async def test_a_worker_that_lost_its_task_cannot_write(cluster: LocalCluster) -
 async def test_bad_input_is_explained() -> None:
     with pytest.raises(ValueError, match="session_id must be a string"):
         CoordSession("")
+    with pytest.raises(ValueError, match="prefix must be a string"):
+        CoordSession("a", prefix="")  # `clear_session` would delete every key under "a/"
     with pytest.raises(NotConnectedError, match="pass a client"):
         await CoordSession("a").get_items()

@@ -26,6 +26,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         f"{_SESSIONS}::test_two_runners_on_one_session_lose_no_item",
     ),
     mutant(
+        "unfinished-payment-becomes-a-tool-output",
+        "coord/integrations/openai_agents/tools.py",
+        "passing_errors_on(tool).on_invoke_tool",
+        "tool.on_invoke_tool",
+        f"{_RUNS}::test_the_model_is_not_told_what_the_operator_must_know",
+    ),
+    mutant(
         "old-answer-approves-a-later-call",
         "coord/integrations/pydantic_ai/waits.py",
         "answer-{digest(key)}",
