@@ -20,3 +20,9 @@ _HERE = Path(__file__).parent
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     is_folder = collection_path.is_dir() and collection_path.parent == _HERE
     return True if is_folder and "not slow" in config.getoption("markexpr") else None
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line(
+        "markers", "anyio: on Pydantic AI's suite, which runs without that plugin"
+    )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
+from functools import partial
 from typing import Any
 
 from pydantic_ai import RunContext
@@ -17,6 +18,7 @@ from pydantic_ai.durable_exec import (
     ModelCompactMessagesId,
     ModelRequestId,
     RoleBasedOperationConfig,
+    ToolsetCallToolId,
     record_durable_unit,
     replay_scope,
 )
@@ -25,7 +27,7 @@ from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
 from coord.integrations.agent_steps import AgentSteps, async_context
-from coord.integrations.pydantic_ai import errors
+from coord.integrations.pydantic_ai import delegates, errors
 from coord.integrations.pydantic_ai.waits import SignalWaiter
 from coord.integrations.usage import Budgets, charge_usage, check_budgets
 
@@ -93,6 +95,7 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         task = async_context("CoordDurability")
         if task is None:
             return await handler()
+        delegates.note_durable_run(ctx)
         token = _steps.set(await AgentSteps.begin(task, self.name, ctx.prompt))
         try:
             with replay_scope():
@@ -155,6 +158,11 @@ class _Backend(JournalCallableOperationBackend[Any]):
         steps = _steps.get() or await AgentSteps.begin(_task(), name, None)
         executed = False
         is_paid = isinstance(operation_id, ModelRequestId | ModelCompactMessagesId)
+        charge = partial(charge_usage, steps.ctx, self._budget)
+        ctx = next((part for part in cache_key if isinstance(part, RunContext)), None)
+        tool_ctx = ctx if isinstance(operation_id, ToolsetCallToolId) else None
+        if tool_ctx is not None:
+            body = partial(delegates.record_call, tool_ctx, body, charge)
 
         async def run() -> object:
             nonlocal executed
@@ -163,27 +171,23 @@ class _Backend(JournalCallableOperationBackend[Any]):
                 result = await body()
             except Exception as error:
                 if is_paid:
-                    charge_usage(steps.ctx, self._budget, errors.usage_before(error))
+                    charge(errors.usage_before(error))
                 errors.prepare_for_journal(error)
                 raise
             if is_paid:  # a streamed request may wrap its response
-                charge_usage(steps.ctx, self._budget, result.get("response", result).get("usage"))
+                charge(result.get("response", result).get("usage"))
             return result
 
+        key = steps.next_key(name, "" if ctx is None else ctx.tool_call_id or "")
         try:
-            return await steps.step(steps.next_key(name, _tool_call_id(cache_key)), run)
+            record = await steps.step(key, run)
         except Exception as error:
             if executed or (restored := errors.restored(error)) is error:
                 raise
             raise restored from error
         finally:
             record_durable_unit(executed=executed)
-
-
-def _tool_call_id(cache_key: tuple[object, ...]) -> str:
-    """Return the ID of the tool call that an operation belongs to, or "" if there is none."""
-    contexts = (part for part in cache_key if isinstance(part, RunContext))
-    return next((one.tool_call_id or "" for one in contexts), "")
+        return record if tool_ctx is None else delegates.result_of(tool_ctx, record)
 
 
 def _emitting(inner: _EventHandler | None) -> _EventHandler:

@@ -4,6 +4,7 @@ A resume token is `TASK/SIGNAL`. The signal's value is the answer."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
@@ -15,6 +16,7 @@ from pydantic_ai.external_events import ExternalEventError, ExternalEventWaiter
 from agentnode import WaitTimeoutError
 from coord.client import Client
 from coord.integrations.agent_steps import AgentSteps, digest
+from coord.integrations.pydantic_ai.decisions import Decisions
 
 _TOKEN: Final = re.compile(r"([^/\s]+)/(answer-[0-9a-f]{16})")
 _FAILED: Final = "-failed"
@@ -37,33 +39,59 @@ class SignalWaiter(ExternalEventWaiter):
         steps = self._steps()
         key = steps.next_key(name)
         signal = f"answer-{digest(key)}"  # unique, so a repeated answer cannot end a later wait
-        answer = await steps.step(key, lambda: ask(f"{steps.ctx.task_id}/{signal}"))
-        if answer is not None:
+        decisions = Decisions.asked_by(ask)
+
+        async def announce() -> dict[str, Any]:
+            answer = await ask(f"{steps.ctx.task_id}/{signal}")
+            # The journal then shows what is to be decided.
+            return {"answer": answer, "signal": signal, "calls": decisions and decisions.pending()}
+
+        if (answer := (await steps.step(key, announce))["answer"]) is not None:
             return answer
-        try:
-            event = await steps.ctx.wait_any(
-                signal, signal + _FAILED, key=signal, timeout_ms=timeout
-            )
-        except WaitTimeoutError:
-            raise ExternalEventError(f"No answer arrived within {timeout}.") from None
-        if event.name != signal:
-            raise ExternalEventError(str(event.value))
-        return event.value
+        if decisions is None:
+            return await _next_answer(steps, signal, timeout)
+        while decisions.pending():
+            answer = await _next_answer(steps, signal, timeout)
+            try:
+                decisions.add(answer)
+            except ValueError as error:
+                steps.ctx.logger.warning(
+                    'answer ignored: send true, false or {"approvals": {"CALL_ID": true}}',
+                    signal=signal,
+                    error=str(error),
+                )
+        return decisions.payload
+
+
+async def _next_answer(steps: AgentSteps, signal: str, patience: timedelta | None) -> Any:
+    try:
+        event = await steps.ctx.wait_any(
+            signal, signal + _FAILED, returns=bytes, key=steps.next_key(signal), timeout_ms=patience
+        )
+    except WaitTimeoutError:
+        raise ExternalEventError(f"No answer arrived within {patience}.") from None
+    try:
+        value = json.loads(event.value or b"null")
+    except (ValueError, RecursionError):
+        value = event.value.decode(errors="replace")
+    if event.name != signal:
+        raise ExternalEventError(str(value))
+    return value
 
 
 async def resolve_external_event(client: Client, token: str, payload: object) -> None:
     """Answer the wait that issued a resume token, for example with `DeferredToolResults`. The first
-    answer counts. Raises FailedPreconditionError if the task has finished."""
+    answer to each call counts. Raises FailedPreconditionError if the task has finished."""
     task_id, signal = _parse(token)
     value = pydantic_core.to_json(payload, by_alias=True)
-    await client.tasks.signal(task_id, signal, value, signal_id=signal)
+    await client.tasks.signal(task_id, signal, value, signal_id=digest(f"{signal}{value!r}"))
 
 
 async def fail_external_event(client: Client, token: str, reason: str) -> None:
     """End the wait that issued a resume token without an answer. Pending tool calls are denied, and
     the model is told the reason."""
     task_id, signal = _parse(token)
-    await client.tasks.signal(task_id, signal + _FAILED, reason, signal_id=signal)
+    await client.tasks.signal(task_id, signal + _FAILED, reason, signal_id=signal + _FAILED)
 
 
 def _parse(token: str) -> tuple[str, str]:

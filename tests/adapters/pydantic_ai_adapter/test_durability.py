@@ -166,6 +166,34 @@ async def test_a_repeated_answer_does_not_approve_the_next_call(cluster: LocalCl
         await resolve_external_event(cluster.client, handle.task_id, APPROVED)
 
 
+async def test_answers_are_collected_and_bad_ones_ignored(cluster: LocalCluster) -> None:
+    async def respond(messages: list[Any], info: Any) -> ModelResponse:
+        calls = [ToolCallPart("refund", {"order": at}, f"call-{at}") for at in range(3)]
+        return ModelResponse(calls if len(messages) == 1 else [TextPart("Done")])
+
+    async def handler(ctx: Context) -> str:
+        return (await desk.agent.run("Refund them")).output
+
+    desk = Desk()
+    desk.agent = pydantic_ai.Agent(
+        FunctionModel(respond),
+        name="desk",
+        capabilities=[HandleDeferredToolCalls(desk.ask), CoordDurability()],
+    )
+    desk.agent.tool_plain(name="refund", requires_approval=True)(desk.pay)
+    handle = await submit(cluster, handler, max_attempts=1)
+    token = await desk.tokens.get()
+    await handle.signal(token.partition("/")[2], b"yes")
+    first = [{"approvals": {"call-0": True}}, {"approvals": {"call-1": False}}]
+    for answer in ("yes", None, {"approved": True}, {"approvals": {"other": True}}, *first):
+        await resolve_external_event(cluster.client, token, answer)
+    await cluster.advance(days=1)
+    assert (await handle.status(), desk.refunds) == (TaskState.SUSPENDED, [])
+    await resolve_external_event(cluster.client, token, True)
+    assert await handle.result() == "Done"
+    assert sorted(desk.refunds) == [0, 2]
+
+
 async def test_concurrent_runs_keep_their_own_results(cluster: LocalCluster) -> None:
     agent = pydantic_ai.Agent(calling("whose"), name="a", capabilities=[CoordDurability()])
     calls = []
@@ -206,6 +234,35 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
     await handle.signal("read")
     assert await handle.result() == ("Hello" if stream else "Hel|lo")
     assert (await cluster.client.limits.get("tokens")).spent == 120
+
+
+@pytest.mark.parametrize("is_durable", [False, True])
+async def test_the_usage_of_parallel_delegates_is_replayed_and_charged_once(
+    cluster: LocalCluster, is_durable: bool
+) -> None:
+    async def respond(messages: list[Any], info: Any) -> ModelResponse:
+        calls = [ToolCallPart("ask", {}, f"call-{at}") for at in range(2)]
+        usage = pydantic_ai.RequestUsage(input_tokens=4, output_tokens=1)
+        return ModelResponse(calls if len(messages) == 1 else [TextPart("Done")], usage=usage)
+
+    own = [CoordDurability(budget="tokens")] if is_durable else []
+    expert = pydantic_ai.Agent(model_of(ChatApi("A", "B")), name="expert", capabilities=own)
+    durability, seen = CoordDurability(budget="tokens"), []
+    agent = pydantic_ai.Agent(FunctionModel(respond), name="a", capabilities=[durability])
+
+    @agent.tool
+    async def ask(ctx: pydantic_ai.RunContext[None]) -> str:
+        return (await expert.run("Help", usage=ctx.usage)).output
+
+    async def handler(ctx: Context) -> None:
+        usage = (await agent.run("Hi")).usage
+        seen.append((usage.requests, usage.tool_calls, usage.total_tokens))
+        await ctx.sleep(hours(1))
+
+    await cluster.client.limits.set("tokens", budget=Budget(10_000))
+    await (await submit(cluster, handler, max_attempts=1)).result()
+    assert seen == [(4, 2, 250)] * 2
+    assert (await cluster.client.limits.get("tokens")).spent == 250
 
 
 async def test_tokens_reach_the_readers_and_the_event_handler(cluster: LocalCluster) -> None:
