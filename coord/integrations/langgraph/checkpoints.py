@@ -178,11 +178,13 @@ class Checkpoints:
             compare = [
                 Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)
             ]
+            old: dict[str, Value] = {}
             unchanged: dict[str, Value] = {}
             if known is not None and known.id == parent.id:
+                old = known.values
                 unchanged = {
                     name: value
-                    for name, value in known.values.items()
+                    for name, value in old.items()
                     if name not in new_versions
                     and name in versions
                     and versions[name] == known.versions.get(name)
@@ -192,7 +194,7 @@ class Checkpoints:
                 compare.append(Compare.mod_revision(parent_key, "=", known.revision))
             offers: list[Offer] = []
             try:
-                record = await self._record(parent, checkpoint, metadata, unchanged, offers)
+                record = await self._record(parent, checkpoint, metadata, old, unchanged, offers)
                 changes: list[Put | Txn] = [
                     Put(head_key, address.id, prev_kv=True),
                     Put(self.storage.key("checkpoint", *address), encode(record)),
@@ -218,6 +220,7 @@ class Checkpoints:
         parent: Address,
         checkpoint: Any,
         metadata: Any,
+        old: Mapping[str, Value],
         unchanged: Mapping[str, Value],
         offers: list[Offer],
     ) -> Record:
@@ -231,7 +234,8 @@ class Checkpoints:
         if sum(len(data) for _, data in fresh.values()) <= _BATCHED_BYTES:
             offers += self._batcher.take(self._group(parent))
         values = {
-            name: unchanged.get(name) or await self.storage.pack(parent.thread, fresh[name])
+            name: unchanged.get(name)
+            or await self.storage.pack(parent.thread, fresh[name], old.get(name))
             for name in given
         }
         deltas = [

@@ -245,13 +245,13 @@ async def copy_thread(storage: Storage, source: str, target: str) -> None:
 async def _copy(storage: Storage, state: Thread, target: str) -> bool:
     """Write the outermost graph's head last, so that the copy appears when it is complete. Return
     False if another writer or a sweep interfered."""
-    copies: dict[str, Value] = {}
+    copies: dict[Value, Value] = {}
     is_new = [Compare.missing(storage.key("head", target, ""))]
 
     async def copied(value: Value) -> Value:
-        if value.blob and value.blob not in copies:
-            copies[value.blob] = await storage.pack(target, await storage.unpack(value))
-        return copies.get(value.blob, value)
+        if value.blob and value not in copies:
+            copies[value] = await storage.pack(target, await storage.unpack(value))
+        return copies.get(value, value)
 
     async def write(key: str, value: bytes) -> bool:
         return (await storage.commit(is_new, [Put(key, value)])).succeeded

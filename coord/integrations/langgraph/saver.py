@@ -32,13 +32,18 @@ from coord.integrations.langgraph.storage import Storage
 _T = TypeVar("_T")
 _K = TypeVar("_K")
 _RECENT_THREADS: Final = 1_024
+_RECENT_BLOBS: Final = 128  # of up to 256 KiB
 
 
 class _Recent(OrderedDict[_K, _T]):
+    def __init__(self, size: int = _RECENT_THREADS) -> None:
+        super().__init__()
+        self._size = size
+
     def __setitem__(self, key: _K, value: _T) -> None:
         self.pop(key, None)
         super().__setitem__(key, value)
-        if len(self) > _RECENT_THREADS:
+        if len(self) > self._size:
             self.popitem(last=False)
 
 
@@ -75,6 +80,7 @@ class CoordSaver(BaseCheckpointSaver):
         self._prefix = check_prefix(prefix)
         self._recent: _Recent[tuple[str, str], Known] = _Recent()
         self._new_bytes: _Recent[str, int] = _Recent()  # by thread, since its last trim
+        self._bases: _Recent[str, bytes] = _Recent(_RECENT_BLOBS)
         self._batcher = Batcher()
 
     def get_tuple(self, config: Config) -> Any:
@@ -208,7 +214,7 @@ class CoordSaver(BaseCheckpointSaver):
 
     def _work(self, operation: Callable[..., Awaitable[_T]], args: Sequence[Any]) -> Work[_T]:
         def work(client: Client, fence: Fence | None) -> Awaitable[_T]:
-            storage = Storage(client, fence, self._prefix)
+            storage = Storage(client, fence, self._prefix, self._bases)
             return operation(Checkpoints(storage, self.serde, self._recent, self._batcher), *args)
 
         return work

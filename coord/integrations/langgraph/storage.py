@@ -37,12 +37,14 @@ from coord.integrations.keys import path
 
 INLINE_BYTES: Final = 4_096
 _COMPRESSED_SIZES: Final = range(512, 65_536)  # larger values become blobs either way
+_PATCHED_BYTES: Final = 256 * 1024  # the largest value, and the largest blob, that a patch is for
 BATCH_KEYS: Final = 100
 
 
 class Value(NamedTuple):
     """A serialized value of `size` bytes. It is in `data`, compressed if that is shorter than
-    `size`, or else in `blob`."""
+    `size`, or else in `blob`. With both, `data` is a patch: it is compressed with the blob as its
+    dictionary. A list of messages therefore needs an upload only once it has grown enough."""
 
     form: str
     size: int
@@ -87,10 +89,18 @@ def batches(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
         yield items[start : start + BATCH_KEYS]
 
 
-class Storage:
-    """The keys and blobs of a saver, for the duration of one of its calls."""
+def _dictionary(base: bytes) -> zstandard.ZstdCompressionDict:
+    return zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
 
-    def __init__(self, client: Client, fence: Fence | None, prefix: str) -> None:
+
+class Storage:
+    """The keys and blobs of a saver, for the duration of one of its calls. `bases` has the
+    contents of recent blobs, by name."""
+
+    def __init__(
+        self, client: Client, fence: Fence | None, prefix: str, bases: dict[str, bytes]
+    ) -> None:
+        self._bases = bases
         self.client = client
         self.fence = fence
         self.prefix = prefix
@@ -105,8 +115,11 @@ class Storage:
         digest = hashlib.sha256(path(thread).encode()).hexdigest()  # blob names are short
         return self.key("blob", digest[:32])
 
-    async def pack(self, thread: str, serialized: tuple[str, bytes]) -> Value:
-        """Return a value for the next `commit`, and upload it if it is large."""
+    async def pack(
+        self, thread: str, serialized: tuple[str, bytes], old: Value | None = None
+    ) -> Value:
+        """Return a value for the next `commit`, and upload it if it is large. It may share the blob
+        of `old`, so the commit must check that a key still refers to that."""
         form, data = serialized[0], bytes(serialized[1])
         self.packed_bytes += len(data)
         short = (
@@ -114,18 +127,31 @@ class Storage:
         )
         if len(short) <= INLINE_BYTES:
             return Value(form, len(data), short)
+        if old and len(data) <= _PATCHED_BYTES and (base := self._bases.get(old.blob)):
+            patch = zstandard.ZstdCompressor(dict_data=_dictionary(base)).compress(data)
+            if len(patch) <= INLINE_BYTES:
+                return Value(form, len(data), patch, old.blob)
         blob = await self.client.blobs.put(self.blob_prefix(thread) + uuid.uuid4().hex, data)
         self._uploads.append(blob)
+        self._remember(blob.name, data)
         return Value(form, len(data), blob=blob.name)
 
     async def unpack(self, value: Value) -> tuple[str, bytes]:
-        if value.blob:
-            return value.form, await self.client.blobs.get(value.blob)
-        if len(value.data) == value.size:
+        if not value.blob and len(value.data) == value.size:
             return value.form, value.data
-        if zstandard.frame_content_size(value.data) not in _COMPRESSED_SIZES:
+        if value.data and not 0 <= zstandard.frame_content_size(value.data) <= _PATCHED_BYTES:
             raise ValueError(f"a checkpoint under {self.prefix!r} is corrupt: delete its thread")
-        return value.form, zstandard.decompress(value.data)
+        if not value.blob:
+            return value.form, zstandard.decompress(value.data)
+        data = await self.client.blobs.get(value.blob)
+        self._remember(value.blob, data)
+        if value.data:
+            data = zstandard.ZstdDecompressor(dict_data=_dictionary(data)).decompress(value.data)
+        return value.form, data
+
+    def _remember(self, blob: str, data: bytes) -> None:
+        if len(data) <= _PATCHED_BYTES:
+            self._bases[blob] = data
 
     async def commit(
         self,

@@ -219,6 +219,21 @@ async def test_an_unchanged_value_is_stored_once(cluster: LocalCluster) -> None:
     assert await cluster.client.blobs.list() == before
 
 
+async def test_a_growing_list_is_rarely_uploaded(cluster: LocalCluster) -> None:
+    client, source = cluster.client, random.Random(0)
+    first, *rest = texts = [source.randbytes(size).hex() for size in [50_000, *[800] * 8]]
+    saver = CoordSaver(client)
+    graph = chain(saver, says(first), *map(says, rest))
+    await graph.ainvoke({"log": []}, THREAD, durability="sync")
+    assert len(await client.blobs.list()) == 3  # the first node's write, and the list twice
+    await saver.acopy_thread("a/b", "copy")
+    await saver.aprune(["a/b"])
+    reader = chain(CoordSaver(client), says(first), *map(says, rest))
+    assert (await reader.aget_state(THREAD)).values["log"] == texts
+    history = reader.aget_state_history({"configurable": {"thread_id": "copy"}}, limit=9)
+    assert [one.values["log"] async for one in history] == [texts[:n] for n in range(9, 0, -1)]
+
+
 async def test_a_sweep_during_an_upload_leaves_no_dangling_checkpoint(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
