@@ -177,13 +177,13 @@ class AsyncTaskContext(BaseContext):
         message_id: str = "",
         headers: Mapping[str, str] | None = None,
         expected_offset: int | None = None,
-        key: str | None = None,
+        call_key: str | None = None,
     ) -> Coroutine[Any, Any, Published]:
         """Publish a message to a topic, once. See `TaskContext.publish`."""
         return watched(
             self._run,
             Messages(self._run).publish(
-                topic, value, key, message_key, message_id, headers, expected_offset
+                topic, value, call_key, message_key, message_id, headers, expected_offset
             ),
         )
 

@@ -210,6 +210,7 @@ class BoardCalls:
         wait, is_signalled = DurableCall(run, wait_of([], name), origin), False
         try:
             entry = await wait.wait([signal], options, prepare)
+            run.observed.add(entry.stored_key)
             is_signalled = entry.state is JournalState.WAITED
             return not is_signalled
         finally:

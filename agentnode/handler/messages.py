@@ -6,6 +6,7 @@ send, and a wait for the signal that carries the reply."""
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import inspect
 import json
@@ -24,7 +25,7 @@ from agentnode.base.outcome import (
     give_up_locks,
     text_of,
 )
-from agentnode.base.ports import CoordError, JournalEntry, JournalState
+from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.base.tracing import message_headers, note_message
 from agentnode.base.values import ValueType, to_message
 from agentnode.errors import (
@@ -44,7 +45,7 @@ from agentnode.replay.run import Run, Send
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.threads import OnLoop
 from coord.client import Published
-from coord.client.journal_types import JournalCall
+from coord.client.journal_types import UNOBSERVED_KEY, JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import (
     MAILBOX_LABEL,
@@ -111,7 +112,7 @@ class Messages:
         self,
         topic: str,
         value: Any,
-        key: str | None,
+        call_key: str | None,
         message_key: str,
         message_id: str,
         headers: Mapping[str, str] | None,
@@ -125,7 +126,7 @@ class Messages:
             "headers": dict(headers) if headers else None,
             "expected_offset": expected_offset,
         }
-        sent = await self._send("publish", value, key, fields)
+        sent = await self._send("publish", value, call_key, fields)
         return Published(sent["offset"], sent["duplicate"])
 
     async def receive(self, mailbox: str | None, returns: Any, options: WaitOptions) -> Any:
@@ -166,7 +167,10 @@ class Messages:
 
         def read(entry: JournalEntry) -> Any:
             if entry.state is JournalState.TIMED_OUT:
-                raise WaitTimeoutError(f"mailbox {mailbox!r} did not reply in time")
+                raise WaitTimeoutError(
+                    f"mailbox {mailbox!r} did not reply in time: `coord mailbox list` shows whether"
+                    " a task reads it"
+                )
             return _value_of(entry.outcome, returns, f"the reply of mailbox {mailbox!r}")
 
         return await self._wait(signal, {"key": signal, "timeout_ms": within_ms}, read)
@@ -224,7 +228,6 @@ class Messages:
     def _message_in(self, mailbox: str, returns: Any, entry: JournalEntry) -> Message[Any]:
         if entry.state is JournalState.TIMED_OUT:
             raise WaitTimeoutError(f"no message arrived in mailbox {mailbox!r} in time")
-        self._run.observed.add(entry.stored_key)
         about = json.loads(entry.detail or "{}")
         headers = about.get("headers", {})
         message = Message(
@@ -261,7 +264,7 @@ def _value_of(data: bytes, returns: Any, what: str) -> Any:
 
 def watched(run: Run, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
     """Return a call that sends or writes, and note it in case the handler forgets to await it."""
-    while run.unsent and not _is_unstarted(run.unsent[-1]):
+    while run.unsent and _has_ended(run.unsent[-1]):
         del run.unsent[-1]
     run.unsent.append(call)
     return call
@@ -271,11 +274,15 @@ def _is_unstarted(call: Coroutine[Any, Any, Any]) -> bool:
     return inspect.getcoroutinestate(call) == inspect.CORO_CREATED
 
 
+def _has_ended(call: Coroutine[Any, Any, Any]) -> bool:
+    return inspect.getcoroutinestate(call) == inspect.CORO_CLOSED
+
+
 async def settle_messages(run: Run, outcome: Outcome) -> Outcome:
     """Return the outcome of a run that has ended, once no message can be lost with it."""
     has_finished = isinstance(outcome, Done | Restarted)
-    forgotten = [one for one in run.unsent if _is_unstarted(one)]
-    if forgotten and has_finished:
+    forgotten = await _finish_sends(run) if has_finished else []
+    if forgotten:
         for call in forgotten:
             call.close()  # or Python warns again, whenever it collects the run
         name = getattr(forgotten[0], "__name__", "send")
@@ -284,17 +291,34 @@ async def settle_messages(run: Run, outcome: Outcome) -> Outcome:
     claim = run.held.claim
     is_last = claim.attempt - claim.lost_leases >= claim.max_attempts
     dies = isinstance(outcome, Failed) and (is_last or not outcome.retryable)
-    if not run.has_received or not (has_finished or dies) or run.held.lost:
+    restarts = isinstance(outcome, Restarted)
+    if not (restarts or (run.has_received and (has_finished or dies))) or run.held.lost:
         return outcome
     try:
         await run.journal.in_order(_nothing)  # a message may be on its way into the journal
         for slot, entry in _unobserved(run, only_new=dies):
-            await _give_back(run, slot, entry)
+            if entry.signal.startswith(MAILBOX_SIGNAL):
+                await _give_back(run, slot, entry)
+            elif restarts:
+                key = f"{UNOBSERVED_KEY}{claim.fencing_token};{entry.number}"
+                await run.journal.write_in_order(JournalWrite(JournalState.STEP, key, b"null"))
     except (CoordError, PermanentError, TaskCancelledError) as error:
         if has_finished:
-            text = f"a message could not be returned to its mailbox: {describe(error)}"
+            text = f"an unread message or signal could not be returned: {describe(error)}"
             return _instead(outcome, Failed(text))
     return outcome
+
+
+async def _finish_sends(run: Run) -> list[Coroutine[Any, Any, Any]]:
+    """Wait for the sends that the handler has left to asyncio tasks, which its commit would
+    otherwise overtake. Return the calls that nothing runs."""
+    if any(map(_is_unstarted, run.unsent)):
+        await asyncio.sleep(0)  # a task that was just created has yet to start
+    forgotten = [one for one in run.unsent if _is_unstarted(one)]
+    begun = [one for one in run.unsent if not _is_unstarted(one)]
+    while run.commands and not all(map(_has_ended, begun)):
+        await asyncio.wait(run.commands)
+    return [one for one in forgotten if _is_unstarted(one)]
 
 
 def _instead(outcome: Outcome, failed: Failed) -> Failed:
@@ -307,17 +331,18 @@ async def _nothing() -> None:
 
 
 def _unobserved(run: Run, *, only_new: bool) -> Sequence[tuple[Slot, JournalEntry]]:
-    """Return the messages that calls took just as they were cancelled. A run that failed may not
-    have replayed all that earlier runs observed, so then only those count that it took itself."""
+    """Return the messages and signals that calls took just as they were cancelled. A failed run may
+    not have replayed all that earlier runs observed, so then only those count that it took."""
     history, found = run.history, {}
     for slot in history.slots.values():
         recorded = history.outcome(slot) if slot.taken and slot.address.kind is Kind.WAIT else None
-        if recorded is None or not recorded.entry.signal.startswith(MAILBOX_SIGNAL):
+        if recorded is None or recorded.entry.state is not JournalState.WAITED:
             continue
         entry = recorded.entry
         is_new = entry.fencing_token == run.held.claim.fencing_token
         is_settled = entry.stored_key in run.observed or entry.stored_key in history.returned
-        if entry.detail and not is_settled and (is_new or not only_new):
+        is_message = entry.signal.startswith(MAILBOX_SIGNAL)
+        if (entry.detail or not is_message) and not is_settled and (is_new or not only_new):
             found[entry.stored_key] = slot, entry
     return sorted(found.values(), key=lambda one: one[1].number)
 

@@ -195,14 +195,15 @@ class TaskContext(BaseContext):
         message_id: str = "",
         headers: Mapping[str, str] | None = None,
         expected_offset: int | None = None,
-        key: str | None = None,
+        call_key: str | None = None,
     ) -> Published:
-        """Publish a message to a topic, once however often the handler restarts. `key` identifies
-        the call, as in `send`. `message_key` is the message's own key, and the other options are
-        those of `client.topics.publish`."""
+        """Publish a message to a topic, once however often the handler restarts. There is no
+        `key`, because it could mean either of these: `message_key` is the key of the message, and
+        `call_key` identifies the call, as `key` does in `send`. The other options are those of
+        `client.topics.publish`."""
         return blocking(
             self._messages().publish(
-                topic, value, key, message_key, message_id, headers, expected_offset
+                topic, value, call_key, message_key, message_id, headers, expected_offset
             )
         )
 

@@ -79,9 +79,14 @@ class DurableCall:
 
     async def command(self, send: Send, prepare: Prepare | None = None) -> JournalEntry:
         """Return the entry that a command has written. `prepare` runs before each `send`."""
-        entry: JournalEntry = await self._observe(
-            lambda e: e, lambda: self._run_command(send, prepare)
-        )
+        self._run.commands.add(ended := asyncio.get_running_loop().create_future())
+        try:
+            entry: JournalEntry = await self._observe(
+                lambda e: e, lambda: self._run_command(send, prepare)
+            )
+        finally:
+            self._run.commands.remove(ended)
+            ended.set_result(None)
         return entry
 
     async def wait(

@@ -12,7 +12,7 @@ from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
-from coord.client.journal_types import HINT_MARK, summary_of
+from coord.client.journal_types import HINT_MARK, UNOBSERVED_KEY, summary_of
 
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
@@ -103,7 +103,7 @@ class History:
             self.restart = entry
         elif key.startswith(_DROP):
             self._drop(entry.number, **json.loads(entry.outcome))
-        elif state in _OUTCOMES:
+        elif state in _OUTCOMES and not key.startswith(UNOBSERVED_KEY):
             address, note = address_in(key) or (None, Note.NONE)
             if address is not None and note:
                 self._note(self.slot(address), note, entry)

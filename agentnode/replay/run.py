@@ -96,8 +96,9 @@ class Run:
         self.thread_calls = ThreadCalls()
         # ---- for `agentnode.handler.messages`
         self.has_received = False
-        self.observed: set[str] = set()  # the keys of the messages that the handler has seen
+        self.observed: set[str] = set()  # the keys of the waits whose ends the handler has seen
         self.unsent: list[Coroutine[Any, Any, Any]] = []  # calls that may never be awaited
+        self.commands: set[asyncio.Future[None]] = set()  # one for each command that has not ended
 
     @cached_property
     def effects(self) -> Effects:

@@ -51,6 +51,7 @@ async def next_outcome(
         key = f"{entry.key}:again"
         if entry.stored_key in run.history.returned:
             continue
+        run.observed.add(entry.stored_key)
         try:
             return read(entry)
         except PermanentError as error:

@@ -167,7 +167,8 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
 
 async def _finish(run: Run, outcome: Outcome) -> Outcome:
     outcome = await run.finish(outcome)
-    return await settle_messages(run, outcome) if run.has_received or run.unsent else outcome
+    may_lose = run.has_received or run.unsent or isinstance(outcome, Restarted)
+    return await settle_messages(run, outcome) if may_lose else outcome
 
 
 async def _input(handler: Handler, run: Run) -> Input:

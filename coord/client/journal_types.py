@@ -15,6 +15,10 @@ HINT_MARK: Final = "\x1f"
 OUTPUT_KEY: Final = f"output{HINT_MARK}output;"
 """Begins the stored keys of the entries with durable output: see `coord.v1.StoredOutput`."""
 
+UNOBSERVED_KEY: Final = f"signal not observed{HINT_MARK}unobserved;"
+"""Followed by `TOKEN;NUMBER`, this key says that the handler has not seen the signal in that entry.
+A restart under the same fencing token makes the signal unread again."""
+
 JOURNAL_FORMAT: Final = 3
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.names import Name
-from coord.core.mailboxes.state import TOPIC_PREFIX
 from coord.core.state import State
 from coord.core.topics.queries import subscription_info
+from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.topics.state import topic_tables
 from coord.metrics.groups import Column, Group, Row
 

@@ -8,9 +8,7 @@ from coord.core.mailboxes.state import (
     MAILBOX_TIMER,
     MEMBER_BYTES,
     REQUEST_TIMER,
-    SUBSCRIPTION,
     SWEEP_TIMER,
-    TOPIC_PREFIX,
     MailboxTables,
     agent_size,
     mailbox_tables,
@@ -21,6 +19,7 @@ from coord.core.state import State
 from coord.core.tasks.mail import awaited_mailboxes
 from coord.core.tasks.states import SUSPENDED
 from coord.core.topics.pending import available
+from coord.core.topics.records import SUBSCRIPTION, TOPIC_PREFIX
 
 
 def check(state: State) -> None:

@@ -6,6 +6,8 @@ journal. The input is the journal's first entry, which a fork copies like any ot
 from __future__ import annotations
 
 import json
+from collections import deque
+from dataclasses import replace
 from typing import Final
 
 from coord.core.base.bounds import check_bytes, check_range
@@ -25,6 +27,7 @@ from coord.core.journal.state import (
 )
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts.reservations import end_attempt
+from coord.core.tasks.causes import note_error
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
 from coord.core.tasks.mail import REPLY, Restart
 from coord.core.tasks.records import LastAttempt, Lease, Task
@@ -35,6 +38,11 @@ from coord.pointers import is_pointer
 
 _STEP: Final = int(EntryState.STEP)
 _SIGNAL: Final = int(EntryState.SIGNAL)
+_TAKEN: Final = int(EntryState.TAKEN)
+_WAITED: Final = int(EntryState.WAITED)
+_KEPT_IDS: Final = 100  # of consumed signals
+# Followed by a fencing token and the number of a wait's end: the handler did not see that signal.
+UNOBSERVED_KEY: Final = "signal not observed\x1funobserved;"
 _RESTARTED: Final = "the handler has restarted itself"
 # Signals for calls of the old run, which the new one cannot make again.
 _OF_CALLS: Final[tuple[str, ...]] = (TASK_SIGNAL, WORKFLOW_SIGNAL, REPLY, BOARD_SIGNAL)
@@ -54,8 +62,7 @@ def restart_task(
         return refused
     output = output_after_restart(ctx, tables, task)
     old = remove_journal(ctx, tables, task)
-    kept = [one for one in old if one.state == _SIGNAL and not one.signal.startswith(_OF_CALLS)]
-    kept += output
+    kept = _signals_after_restart(old, task.token) + output
     _remove_blobs(tables, task, old, kept)
     tasks.boards.remove_watches(task.serial)
     _release_children(tables, task, old[0].token if old and old[0].key == RESTART_KEY else 0)
@@ -72,8 +79,35 @@ def restart_task(
     task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, _RESTARTED)
     task.attempt = task.lost_leases = task.overloads = 0
     task.wait = None
+    note_error(task, "")
     requeue(ctx, tasks, tasks.queues.edit(task.queue), task, 0)
     return None
+
+
+def _signals_after_restart(old: list[Entry], token: int) -> list[Entry]:
+    """Return the signals that the handler has not seen, after the IDs of the newest ones that it
+    has. Those entries have no name, so they belong to no wait and only recognize a duplicate."""
+    prefix = f"{UNOBSERVED_KEY}{token};"
+    unobserved = {one.key[len(prefix) :] for one in old if one.key.startswith(prefix)}
+    waits: dict[str, deque[int]] = {}
+    for number, one in enumerate(old, 1):
+        if one.state == _WAITED:
+            waits.setdefault(one.signal, deque()).append(number)
+    unread: list[Entry] = []
+    consumed: list[Entry] = []
+    for one in old:
+        if one.signal.startswith(_OF_CALLS):
+            continue
+        if one.state == _SIGNAL:
+            unread.append(one)
+        elif one.state == _TAKEN:
+            number = waits[one.signal].popleft() if waits.get(one.signal) else 0
+            if number and str(number) in unobserved:
+                unread.append(replace(one, state=_SIGNAL, outcome=old[number - 1].outcome))
+            else:
+                consumed.append(one)
+    ids = [Entry(one.key, _TAKEN, b"", 0, 0, "", one.wall_ms) for one in consumed[-_KEPT_IDS:]]
+    return ids + unread
 
 
 def _remove_blobs(tables: JournalTables, task: Task, old: list[Entry], kept: list[Entry]) -> None:

@@ -28,7 +28,6 @@ from coord.core.journal.calls import (
 from coord.core.mailboxes.state import (
     GROUP_PREFIX,
     REQUEST_TIMER,
-    TOPIC_PREFIX,
     MailboxTables,
     Request,
     mailbox_tables,
@@ -41,7 +40,7 @@ from coord.core.tasks.mail import REPLY
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import COMPLETED
 from coord.core.topics.publishing import publish_cost, validate_message
-from coord.core.topics.records import NewMessage
+from coord.core.topics.records import TOPIC_PREFIX, NewMessage
 from coord.pointers import STRAY_MARK, is_pointer
 
 REQUEST_ID: Final = "request-id"

@@ -18,7 +18,6 @@ from coord.core.mailboxes.state import (
     GROUP_PREFIX,
     MEMBER_BYTES,
     SWEEP_TIMER,
-    TOPIC_PREFIX,
     Agent,
     MailboxTables,
     agent_size,
@@ -30,6 +29,7 @@ from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
+from coord.core.topics.records import TOPIC_PREFIX
 from coord.pointers import STRAY_MARK, is_pointer
 
 MAX_MEMBERS: Final = 1_000  # of one group

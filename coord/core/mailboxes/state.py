@@ -18,13 +18,11 @@ from coord.core.journal.state import JournalTables
 from coord.core.state import State
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
-from coord.core.topics.records import Subscription, Topic
+from coord.core.topics.records import SUBSCRIPTION, TOPIC_PREFIX, Subscription, Topic
 from coord.core.topics.state import TopicTables
 from coord.core.workflows.state.rows import spec_in_row, spec_row
 
-TOPIC_PREFIX: Final = "mailbox/"
 GROUP_PREFIX: Final = "group/"  # access rules name a group like a topic with this prefix
-SUBSCRIPTION: Final = "mailbox"
 
 MAILBOX_TIMER: Final = 385  # ident: name of the mailbox
 SWEEP_TIMER: Final = 386  # ident: name of the agent

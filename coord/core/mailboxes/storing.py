@@ -9,18 +9,19 @@ from coord.core.base.bounds import check_utf8_size, validate_name
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
-from coord.core.mailboxes.state import SUBSCRIPTION, TOPIC_PREFIX, MailboxTables
+from coord.core.mailboxes.state import MailboxTables
 from coord.core.topics.lifecycle import check_new_subscription, create_subscription, create_topic
 from coord.core.topics.publishing import Published, check_publish, publish
-from coord.core.topics.records import NewMessage, Subscription, SubscriptionSettings, TopicSettings
+from coord.core.topics.records import (
+    SUBSCRIPTION,
+    TOPIC_PREFIX,
+    NewMessage,
+    Subscription,
+    subscription_defaults,
+    topic_defaults,
+)
 
 MAX_NAME_BYTES: Final = 200  # leaves room for the prefixes of its topic and its signal
-
-# A mailbox never drops an unread message: it rejects new ones instead.
-MAILBOX_TOPIC: Final = TopicSettings(
-    max_age_ms=0, max_messages=100_000, reject_when_full=True, drop_acknowledged=True
-)
-_SUBSCRIPTION: Final = SubscriptionSettings(max_deliveries=0, backoff_ms=0, max_backoff_ms=0)
 
 
 def validate_mailbox(field: str, name: str) -> Rejected | None:
@@ -41,20 +42,21 @@ def open_mailbox(ctx: Context, tables: MailboxTables, topic: Name) -> Subscripti
     found = topics.find(topic, SUBSCRIPTION)
     if found is not None:
         return found
-    owner = topics.topics.get(topic) or create_topic(ctx, topics, topic, MAILBOX_TOPIC)
-    return create_subscription(ctx, topics, owner, SUBSCRIPTION, _SUBSCRIPTION)
+    owner = topics.topics.get(topic) or create_topic(ctx, topics, topic, topic_defaults(topic[1]))
+    settings = subscription_defaults(topic[1], SUBSCRIPTION)
+    return create_subscription(ctx, topics, owner, SUBSCRIPTION, settings)
 
 
 def check_messages(
     ctx: Context, tables: MailboxTables, messages: Sequence[NewMessage]
 ) -> Rejected | None:
     """Return why these messages cannot all be stored, or None."""
-    mail = [one for one in messages if one.topic.startswith(TOPIC_PREFIX)]
-    others = [one for one in messages if not one.topic.startswith(TOPIC_PREFIX)]
-    refused = check_publish(ctx, tables.topics, others) if others else None
-    for one in mail:
-        refused = refused or check_subscription(ctx, tables, ctx.name(one.topic))
-    return refused or (check_publish(ctx, tables.topics, mail, MAILBOX_TOPIC) if mail else None)
+    for one in messages:
+        if one.topic.startswith(TOPIC_PREFIX):
+            refused = check_subscription(ctx, tables, ctx.name(one.topic))
+            if refused is not None:
+                return refused
+    return check_publish(ctx, tables.topics, messages)
 
 
 def store_messages(

@@ -19,7 +19,6 @@ from coord.core.base.refusal import Rejected
 from coord.core.mailboxes.state import (
     MAILBOX_TIMER,
     SWEEP_TIMER,
-    TOPIC_PREFIX,
     Agent,
     Mailbox,
     MailboxTables,
@@ -32,6 +31,7 @@ from coord.core.tasks.commands.submit import SubmitTasks, submit
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.pending import available
+from coord.core.topics.records import TOPIC_PREFIX
 
 LABEL: Final = "mailbox"
 _FIRST_DELAY_MS: Final = 1_000

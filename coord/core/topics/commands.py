@@ -23,10 +23,10 @@ from coord.core.topics.publishing import (
     validate_message,
 )
 from coord.core.topics.records import (
-    DEFAULT_TOPIC,
     TOPIC_BYTES,
     NewMessage,
     TopicSettings,
+    topic_defaults,
 )
 from coord.core.topics.retention import enforce
 from coord.core.topics.state import TopicTables, topic_tables
@@ -111,7 +111,7 @@ def _put(ctx: Context, tables: TopicTables, command: PutTopic) -> Rejected | Cre
         refused = check_new_topic(ctx, tables)
         if refused is not None:
             return refused
-        create_topic(ctx, tables, name, changed(DEFAULT_TOPIC, command.settings))
+        create_topic(ctx, tables, name, changed(topic_defaults(command.topic), command.settings))
         return Created(True)
     topic = tables.topics.edit(name)
     settings: TopicSettings = changed(topic.settings, command.settings)

@@ -47,12 +47,13 @@ from coord.core.topics.pending import available, finish, revive, wake
 from coord.core.topics.queries import dead_letters_after, find_subscription, position_of
 from coord.core.topics.records import (
     DEAD,
-    DEFAULT_SUBSCRIPTION,
     DEFAULT_TOPIC,
     SUBSCRIPTION_BYTES,
     Subscription,
     SubscriptionSettings,
     Topic,
+    subscription_defaults,
+    topic_defaults,
 )
 from coord.core.topics.state import TopicTables, topic_tables
 
@@ -119,8 +120,8 @@ def _subscribe(ctx: Context, tables: TopicTables, command: Subscribe) -> Rejecte
     )
     if refused is not None:
         return refused
-    topic = topic or create_topic(ctx, tables, name, DEFAULT_TOPIC)
-    settings = changed(DEFAULT_SUBSCRIPTION, command.settings)
+    topic = topic or create_topic(ctx, tables, name, topic_defaults(command.topic))
+    settings = changed(subscription_defaults(command.topic, command.subscription), command.settings)
     create_subscription(ctx, tables, topic, command.subscription, settings, cursor)
     return Created(True)
 

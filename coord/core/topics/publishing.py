@@ -19,7 +19,6 @@ from coord.core.tasks.queues.quota import check_room
 from coord.core.topics import errors
 from coord.core.topics.lifecycle import check_new_topics, create_topic, forget_id
 from coord.core.topics.records import (
-    DEFAULT_TOPIC,
     MESSAGE_ID_BYTES,
     MESSAGE_ID_TIMER,
     TOPIC_BYTES,
@@ -28,8 +27,8 @@ from coord.core.topics.records import (
     NewMessage,
     Topic,
     TopicEvent,
-    TopicSettings,
     new_message_size,
+    topic_defaults,
     value_size,
 )
 from coord.core.topics.retention import enforce, rows_for
@@ -53,9 +52,9 @@ class _Plan:
 
     __slots__ = ("count", "digests", "last_offset", "settings", "size", "topic")
 
-    def __init__(self, topic: Topic | None, defaults: TopicSettings) -> None:
+    def __init__(self, topic: Topic | None, name: str) -> None:
         self.topic = topic
-        self.settings = defaults if topic is None else topic.settings
+        self.settings = topic_defaults(name) if topic is None else topic.settings
         self.last_offset = 0 if topic is None else topic.last_offset
         self.count = 0 if topic is None else topic.count
         self.size = 0 if topic is None else topic.size
@@ -100,12 +99,11 @@ def check_publish(
     ctx: Context,
     tables: TopicTables,
     messages: Sequence[NewMessage],
-    defaults: TopicSettings = DEFAULT_TOPIC,
     *,
     quota: bool = True,
 ) -> Rejected | None:
-    """Return why these messages cannot all be published, or None. `defaults` are the settings of
-    topics that do not exist yet. Without `quota`, that of the namespace does not apply."""
+    """Return why these messages cannot all be published, or None. Without `quota`, that of the
+    namespace does not apply."""
     plans: dict[str, _Plan] = {}
     has_quota = quota and tables.tasks.namespace_quotas.get(ctx.namespace) is not None
     floor = tables.offset_floor
@@ -113,7 +111,7 @@ def check_publish(
     for message in messages:
         plan = plans.get(message.topic)
         if plan is None:
-            plan = _Plan(tables.topics.get(ctx.name(message.topic)), defaults)
+            plan = _Plan(tables.topics.get(ctx.name(message.topic)), message.topic)
             plans[message.topic] = plan
             new_topics += int(plan.topic is None)
         if plan.topic is None and message.must_exist:
@@ -183,12 +181,7 @@ def _check_append(
     return None
 
 
-def publish(
-    ctx: Context,
-    tables: TopicTables,
-    messages: Sequence[NewMessage],
-    defaults: TopicSettings = DEFAULT_TOPIC,
-) -> Published:
+def publish(ctx: Context, tables: TopicTables, messages: Sequence[NewMessage]) -> Published:
     """Store messages that `check_publish` has accepted."""
     offsets: list[int] = []
     duplicates: list[int] = []
@@ -197,7 +190,7 @@ def publish(
     floor = tables.offset_floor
     for position, message in enumerate(messages):
         name, value = ctx.name(message.topic), message.value
-        topic = tables.topics.get(name) or create_topic(ctx, tables, name, defaults)
+        topic = tables.topics.get(name) or create_topic(ctx, tables, name, topic_defaults(name[1]))
         content = 0
         if isinstance(value, bytes) and is_pointer(value):
             pointers[value] = None

@@ -71,6 +71,29 @@ class SubscriptionSettings(NamedTuple):
 DEFAULT_TOPIC: Final = TopicSettings()
 DEFAULT_SUBSCRIPTION: Final = SubscriptionSettings()
 
+TOPIC_PREFIX: Final = "mailbox/"
+SUBSCRIPTION: Final = "mailbox"
+"""A mailbox is a topic with this prefix, and this subscription of it."""
+
+# A mailbox never drops an unread message, whichever command has created it.
+_MAILBOX_TOPIC: Final = TopicSettings(
+    max_age_ms=0, max_messages=100_000, reject_when_full=True, drop_acknowledged=True
+)
+_MAILBOX_SUBSCRIPTION: Final = SubscriptionSettings(
+    max_deliveries=0, backoff_ms=0, max_backoff_ms=0
+)
+
+
+def topic_defaults(topic: str) -> TopicSettings:
+    """Return the settings with which a topic of this name is created."""
+    return _MAILBOX_TOPIC if topic.startswith(TOPIC_PREFIX) else DEFAULT_TOPIC
+
+
+def subscription_defaults(topic: str, subscription: str) -> SubscriptionSettings:
+    """Return the settings with which a subscription of these names is created."""
+    is_mailbox = subscription == SUBSCRIPTION and topic.startswith(TOPIC_PREFIX)
+    return _MAILBOX_SUBSCRIPTION if is_mailbox else DEFAULT_SUBSCRIPTION
+
 
 @dataclass(slots=True)
 class NewMessage:

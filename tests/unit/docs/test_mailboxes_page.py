@@ -17,6 +17,10 @@ async def test_the_snippets_run(cluster: LocalCluster) -> None:
     (ann,), run = await client.mailboxes.list("cart/ann"), Shell(client.endpoints).run
     assert "mailbox 'cart/ann'" in await run(f"coord task explain {ann.task_id}")
     assert "free sample" in await run(f"coord task journal {ann.task_id}")
+    await run("coord mailbox send cart/eve tea")
+    assert "tea" in await run("coord mailbox request cart/eve milk")
+    assert "cart/eve" in await run("coord mailbox list")
+    assert "cart" in await run("coord mailbox agents")
 
     answered, ignored = await guide.review.submit("a"), await guide.review.submit("b")
     drafts = [await client.mailboxes.receive("editors") for _ in range(2)]

@@ -176,6 +176,58 @@ async def test_a_restart_keeps_signals_and_resets_attempts(cluster: LocalCluster
     assert await run.result() == "8 node"
 
 
+async def test_a_restart_clears_the_last_error(cluster: LocalCluster) -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def recover(ctx: Context, is_well: bool = False) -> None:
+        if is_well:
+            await ctx.wait("never")
+        if ctx.attempt == 1:
+            raise OSError
+        ctx.restart(True)
+
+    cluster.work(agent)
+    handle = await recover.submit()
+    await cluster.advance(10)
+    task = await handle.info()
+    assert (task.state, task.last_error) == (TaskState.SUSPENDED, "")
+
+
+async def test_a_signal_id_counts_once_across_restarts(cluster: LocalCluster) -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def collect(ctx: Context, seen: tuple[str, ...] = ()) -> tuple[str, ...]:
+        seen = (*seen, await ctx.wait("item"))
+        return seen if len(seen) == 3 else ctx.restart(seen)
+
+    cluster.work(agent)
+    handle = await collect.submit()
+    for item in "aabac":
+        await handle.signal("item", item, signal_id=item)
+        await cluster.advance(1)
+    assert await handle.result() == ("a", "b", "c")
+
+
+async def test_a_restart_keeps_the_signal_that_a_cancelled_wait_took(cluster: LocalCluster) -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def hasty(ctx: Context, patience: int = 0, seen: tuple[int, ...] = ()) -> tuple[int, ...]:
+        waiting = asyncio.ensure_future(ctx.wait("n", timeout_ms=0))
+        for _ in range(patience):  # each run gives up one iteration of the event loop later
+            await asyncio.sleep(0)
+        seen = seen if waiting.cancel() else (*seen, waiting.result())
+        return seen if len(seen) == 2 else ctx.restart(patience + 1, seen)
+
+    handle = await hasty.submit()
+    for number in (1, 2):
+        await handle.signal("n", number)
+    cluster.work(agent)
+    assert await handle.result() == (1, 2)
+
+
 @pytest.mark.parametrize(
     "count", [60, pytest.param(100_000, marks=[pytest.mark.long, pytest.mark.timeout(3_600)])]
 )

@@ -71,6 +71,44 @@ async def test_a_client_receives_in_order_and_waits(cluster: LocalCluster) -> No
     assert await drain(cluster, "m") == [2, 3]
 
 
+@pytest.mark.parametrize("creator", ["publish", "create", "subscribe"])
+async def test_a_mailbox_keeps_unread_messages_whoever_has_created_it(
+    cluster: LocalCluster, creator: str
+) -> None:
+    topics = cluster.client.topics
+    if creator == "create":
+        await topics.create("mailbox/m", max_messages=1)
+    elif creator == "subscribe":
+        await topics.subscribe("mailbox/m", "mailbox")
+    await topics.publish("mailbox/m", 1)
+    if creator == "create":
+        with pytest.raises(CoordError, match="full"):
+            await cluster.client.mailboxes.send("m", 2)
+    elif creator == "subscribe":
+        for _ in range(6):  # other subscriptions give up after five deliveries
+            await topics.fetch("mailbox/m", "mailbox")
+    await cluster.advance(days=8)
+    assert await drain(cluster, "m") == [1]
+    assert (await topics.get("mailbox/m")).messages == 0
+
+
+@pytest.mark.parametrize("head_start", [0, 1, 9])
+async def test_the_end_of_a_handler_waits_for_sends_in_asyncio_tasks(
+    cluster: LocalCluster, head_start: int
+) -> None:
+    agent, sending = Agent(), []
+
+    @agent.task(retry=Retry(1))
+    async def hasty(ctx: Context) -> None:
+        sending.extend(asyncio.create_task(ctx.send("m", n)) for n in range(3))
+        for _ in range(head_start):
+            await asyncio.sleep(0)
+
+    cluster.work(agent)
+    await (await hasty.submit()).result()
+    assert await drain(cluster, "m") == [0, 1, 2]
+
+
 async def test_a_broadcast_reaches_all_members_or_none(cluster: LocalCluster) -> None:
     mailboxes = cluster.client.mailboxes
     assert await mailboxes.broadcast("g", 0) == 0

@@ -14,12 +14,13 @@ from coord.core.base.names import end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read, Value, size_of
 from coord.core.mailboxes.sending import MailboxEvent
-from coord.core.mailboxes.state import GROUP_PREFIX, TOPIC_PREFIX, MailboxTables, mailbox_tables
+from coord.core.mailboxes.state import GROUP_PREFIX, MailboxTables, mailbox_tables
 from coord.core.mailboxes.waking import instance_of
 from coord.core.state import State
 from coord.core.tasks.records import task_id_of
 from coord.core.topics.pending import available
 from coord.core.topics.queries import subscription_info, topic_step
+from coord.core.topics.records import TOPIC_PREFIX
 from coord.pb import mailbox_pb2 as pb
 from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import reads

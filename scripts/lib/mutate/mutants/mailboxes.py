@@ -25,6 +25,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         f"{_MAILBOXES}::test_a_message_that_a_cancelled_call_took_is_not_lost",
     ),
     mutant(
+        "restart-loses-the-signal-of-a-cancelled-wait",
+        "coord/core/mailboxes/restart.py",
+        "if number and str(number) in unobserved:",
+        "if False:",
+        f"{_AGENTS}::test_a_restart_keeps_the_signal_that_a_cancelled_wait_took",
+    ),
+    mutant(
+        "commit-overtakes-a-send",
+        "agentnode/handler/messages.py",
+        "await asyncio.wait(run.commands)",
+        "break",
+        f"{_MAILBOXES}::test_the_end_of_a_handler_waits_for_sends_in_asyncio_tasks",
+    ),
+    mutant(
         "message-is-stranded-when-its-agent-ends",
         "coord/core/tasks/mail.py",
         "self.news.append((namespace, mailbox_in(key)))",
