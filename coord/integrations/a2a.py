@@ -13,6 +13,8 @@ import heapq
 import itertools
 import json
 from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -35,6 +37,7 @@ with requires("a2a", {"a2a-sdk": "1.4"}):
     )
     from a2a.server.context import ServerCallContext
     from a2a.server.owner_resolver import resolve_user_scope
+    from a2a.server.request_handlers import DefaultRequestHandler
     from a2a.types import ListTasksResponse, StreamResponse, Task, TaskState
     from a2a.utils.constants import (
         DEFAULT_LIST_TASKS_PAGE_SIZE,
@@ -44,10 +47,11 @@ with requires("a2a", {"a2a-sdk": "1.4"}):
     from a2a.utils.errors import InvalidParamsError
     from a2a.utils.proto_utils import to_stream_response
 
-__all__ = ["CoordEventStream", "CoordTaskStore"]
+__all__ = ["CoordEventStream", "CoordRequestHandler", "CoordTaskStore"]
 
 MAX_TASK_BYTES: Final = 3 * 1024 * 1024  # with its event, it must fit in one request
 _PART_BYTES: Final = 1024 * 1024
+_is_subscribing: ContextVar[bool] = ContextVar("is_subscribing", default=False)
 
 
 class _Keys(NamedTuple):
@@ -207,6 +211,39 @@ class CoordEventStream(TaskEventStream):
                 yield VersionedEvent(current.task, after)
             else:
                 return
+
+
+class CoordRequestHandler(DefaultRequestHandler):
+    """The SDK's request handler, with subscribers that always follow the cluster's event stream.
+
+    The SDK serves a subscriber from memory if its replica has run the task. That subscriber would
+    miss all events once another replica continues or cancels the task. `options` go to the SDK.
+    """
+
+    def __init__(
+        self, agent_executor: Any, task_store: CoordTaskStore, agent_card: Any, **options: Any
+    ) -> None:
+        stream = CoordEventStream(task_store)
+        super().__init__(agent_executor, task_store, agent_card, event_stream=stream, **options)
+        find = self._active_task_registry.get
+
+        async def find_unless_subscribing(task_id: str) -> Any:
+            return None if _is_subscribing.get() else await find(task_id)
+
+        self._active_task_registry.get = find_unless_subscribing
+
+    async def on_subscribe_to_task(self, params: Any, context: Any) -> AsyncGenerator[Any]:
+        """Yield the task, and then its events from any replica."""
+        async with aclosing(super().on_subscribe_to_task(params, context)) as events:
+            token = _is_subscribing.set(True)
+            try:
+                first = await anext(events, None)  # the SDK chooses its source here
+            finally:
+                _is_subscribing.reset(token)
+            if first is not None:
+                yield first
+            async for event in events:
+                yield event
 
 
 async def _watch(keys: _Keys, after: int, client: Client, _: Fence | None) -> Watch | None:

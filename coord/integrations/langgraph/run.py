@@ -214,11 +214,15 @@ class _Run:
                 return False
         if latest is not None and latest.metadata.get("source") in _EDITS:
             return True
+        if latest is None:
+            raise PermanentError(
+                f"thread {self.thread!r} was deleted while this run was unfinished, or this task is"
+                " a fork, which does not copy a thread: submit the task again"
+            )
         raise PermanentError(
-            f"thread {self.thread!r} was {'deleted' if latest is None else 'continued'} by another"
-            " run while this one was unfinished: give the tasks of a thread one concurrency key,"
-            " with strategy='ordered' (the options of @agent.task apply only to the function's own"
-            " submit, not to the CLI, HTTP or MCP)"
+            f"thread {self.thread!r} was continued by another run while this one was unfinished:"
+            " give the tasks of a thread one concurrency key, with strategy='ordered' (the options"
+            " of @agent.task apply only to the function's own submit, not to the CLI, HTTP or MCP)"
         )
 
     async def _resume(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:

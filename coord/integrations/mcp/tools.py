@@ -138,7 +138,9 @@ class _Tools:
         kind: Kind | None = None,
         queue: str = "",
         type: Annotated[str, Field(description="A task's type or a workflow's name.")] = "",  # noqa: A002
-        state: Annotated[str, Field(description="Such as completed, dead or suspended.")] = "",
+        state: Annotated[
+            str, Field(description="Such as completed or dead; suspended needs finished=false.")
+        ] = "",
         labels: dict[str, str] | None = None,
         error: Annotated[str, Field(description="Text in the error, ignoring case.")] = "",
         limit: Annotated[int, Field(ge=1, le=_LISTED)] = 20,

@@ -176,7 +176,10 @@ async def converse(endpoints: Any, fault: Callable[[], Awaitable[None]]) -> None
         assert get_artifact_text(seen[0].artifact_update.artifact) == "Hello, Ada"
         assert seen[1].status_update.status.state == COMPLETED
 
+        events = first.subscribe(types.SubscribeToTaskRequest(id=moved.id))  # where it began
+        await anext(events)
         await say(second, "Bob", task_id=moved.id, context_id=moved.context_id)
+        assert [event async for event in events][-1].status_update.status.state == COMPLETED
         done = await first.get_task(types.GetTaskRequest(id=moved.id))
         assert (done.status.state, get_artifact_text(done.artifacts[0])) == (
             COMPLETED,
