@@ -29,6 +29,8 @@ from coord.core.base.request import RequestId
 from coord.core.base.values import Read, inline_only
 from coord.core.batch import Command, Reply
 from coord.core.domains import REGISTRY, cost_us
+from coord.core.mailboxes.lookahead import resumed_by
+from coord.core.mailboxes.sending import SendMessage
 from coord.core.state import State
 from coord.core.workflows.queries.lookahead import opened_by
 from coord.history.history import History
@@ -177,7 +179,10 @@ class Backend:
             if refused is not None:
                 raise etcd_refusal(refused) if is_etcd else refusal(refused)
         state, raw, namespace = self.state, call.raw, call.namespace
-        opened = opened_by(state, namespace, command)
+        if type(command) is SendMessage:
+            opened = resumed_by(state, namespace, command)
+        else:
+            opened = opened_by(state, namespace, command)
         expected = [self.claim_queue.expect(*key, count) for key, count in opened.items()]
         reply = self.proposer.submit(
             kind,

@@ -187,7 +187,7 @@ async def test_each_message_is_stored_and_observed_once_wherever_a_worker_crashe
     assert await crash_everywhere(test) >= 12
 
 
-async def test_a_message_reaches_a_waiting_task_in_three_writes(cluster: LocalCluster) -> None:
+async def test_a_message_reaches_a_waiting_task_in_two_writes(cluster: LocalCluster) -> None:
     agent, replicator = Agent(), cluster._replicator
 
     @agent.task()
@@ -204,7 +204,7 @@ async def test_a_message_reaches_a_waiting_task_in_three_writes(cluster: LocalCl
     assert checked_state(cluster).task_tables.mail.waiting
     before = replicator.status().applied_index
     await cluster.client.mailboxes.send("m", 1)
-    assert await handle.result() - before <= 3
+    assert await handle.result() - before == 2  # the message with the claim, and its receipt
 
 
 async def test_a_timeout_keeps_its_deadline_and_a_late_message(cluster: LocalCluster) -> None:
