@@ -94,8 +94,9 @@ def _revoke(ctx: Context, store: KvStore, command: RevokeLease) -> Rejected | Le
 
 
 def expire_lease(ctx: Context, store: KvStore, lease_id: int) -> None:
-    """End a lease, and charge its keys to the expiry budget of the batch."""
-    ctx.expiries_left = max(0, ctx.expiries_left - store.end_lease(ctx, lease_id))
+    """End a lease, and charge its keys to the expiry budget of the batch, as written rows."""
+    weight = store.end_lease(ctx, lease_id) * ctx.limits.row_weight_written
+    ctx.expiries_left = max(0, ctx.expiries_left - weight)
 
 
 def _revoke_cost(state: State, namespace: str, command: RevokeLease) -> int:

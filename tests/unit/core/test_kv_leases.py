@@ -16,7 +16,7 @@ from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
 from tests.support.core_machine import new_machine
 
-SMALL = replace(LIMITS, max_txn_rows=9, max_expiries_per_batch=8)  # three keys for each lease
+SMALL = replace(LIMITS, max_txn_rows=9, max_expiries_per_batch=20)  # three keys for each lease
 
 
 def do(machine: Machine, *commands: Command, at_ms: int = 0) -> list[Any]:
