@@ -57,6 +57,9 @@ def hardware(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[LocalCl
             if why_not:
                 pytest.skip(f"a small file system cannot be mounted here: {why_not}")
             mounted[node_id] = disk
+            # The history gives up its space when the disk is full, which would end the fault.
+            (elsewhere := directory / node_id / "history").mkdir()
+            (disk.path / "history").symlink_to(elsewhere)
         cluster.up()
         yield cluster, mounted
     finally:
