@@ -21,7 +21,7 @@ COMBINED: Final = "the same, acknowledged by the next fetch"
 TASKS: Final = f"task cycle, {CYCLE_CALLERS} callers"
 TO_AGENT: Final = "message to a suspended agent"
 
-_AGENTS: Final = 300
+_AGENTS: Final = 100  # all are woken before the first has lingered and completes
 _SENDERS: Final = 256
 _COORD: Final = frozenset({"coord"})
 
