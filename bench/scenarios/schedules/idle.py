@@ -49,7 +49,9 @@ async def _change_leader(endpoints: list[str]) -> None:
 def _measure(bench: Bench, _: System) -> Mapping[str, Metrics]:
     """Memory is that of the node that grew most, so it includes its log and its caches. CPU time
     is what the schedules add to all three nodes, and the second figure includes the change."""
-    count, seconds, system = 100 * bench.timing.watchers, bench.timing.duration_s, CoordSystem()
+    count, seconds = 100 * bench.timing.watchers, bench.timing.duration_s
+    # The state check that follows the writes would run for minutes, at 4% of a core on each node.
+    system = CoordSystem(settings={"state_check_interval_ms": 0})
     with bench.fresh(system):
         endpoints, pids = list(system.cluster.endpoints), system.pids()
 
