@@ -19,6 +19,7 @@ from coord.client import (
     CoordError,
     JournalState,
     NotFoundError,
+    PermissionDeniedError,
     Task,
     TaskState,
     Workflow,
@@ -317,10 +318,23 @@ class _Tools:
         signal_id: Annotated[str, Field(description="Repeating it sends no second signal.")] = "",
         kind: KindOfId = None,
     ) -> Json:
-        """Send a signal to a task or workflow, for example to answer its question."""
-        send = self._client.tasks.signal if _is_task(id, kind) else self._client.workflows.signal
+        """Send a signal to a task or workflow, for example to answer its question. A signal that
+        nothing waits for yet is kept for later."""
+        is_task, sent = _is_task(id, kind), {"id": id, "signal": name}
+        awaited = await self._awaited_by(id) if is_task else []
+        send = self._client.tasks.signal if is_task else self._client.workflows.signal
         await send(id, name, _encoded(value), signal_id=signal_id)
-        return {"id": id, "signal": name}
+        if awaited and name not in awaited:
+            warning = "the task waits for a signal with another name, and keeps this one for later"
+            return sent | {"warning": warning, "waits_for": awaited}
+        return sent
+
+    async def _awaited_by(self, task_id: str) -> list[str]:
+        try:
+            task = await self._client.tasks.get(task_id, omit_payload=True, omit_large=True)
+        except (NotFoundError, PermissionDeniedError):  # a caller may signal but not read
+            return []
+        return list(task.waits_for)
 
 
 def _is_task(run_id: str, kind: Kind | None) -> bool:

@@ -73,7 +73,11 @@ async def test_a_task_is_submitted_explained_signalled_and_found(cluster: LocalC
         assert explained["last_step"] == "Publish news?"
         live = await call(assistant, "search", finished=False, state="suspended", type="publish")
         assert [run["id"] for run in live["runs"]] == [first]
-        await call(assistant, "signal", id=first, name="approved", value=True)
+        misspelled = await call(assistant, "signal", id=first, name="aproved", value=True)
+        assert misspelled["waits_for"] == ["approved"]
+        assert "another name" in misspelled["warning"]
+        sent = await call(assistant, "signal", id=first, name="approved", value=True)
+        assert sent == {"id": first, "signal": "approved"}
         assert (await call(assistant, "wait", id=first))["result"] == "NEWS"
 
         second = (await call(assistant, "submit", **task | {"idempotency_key": ""}))["id"]
