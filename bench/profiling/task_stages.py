@@ -1,5 +1,5 @@
 """Measure the processor time of every stage of a task without network and disk, with a client, a
-leader and a follower in one process.
+leader and a follower in one process. The run history is not included.
 
     .venv/bin/python -m bench.profiling.task_stages [BATCH]
 
@@ -27,8 +27,10 @@ from coord.codec.replies import ReplyEncoder
 from coord.codec.row import Kind
 from coord.codec.tasks.commands import TaskKind
 from coord.core.base.build import COMPILED
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
+from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import validate
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
@@ -54,9 +56,9 @@ class Stages:
         self._now_ms = 1
         self._sequence = 0
         self.spent_s: dict[str, float] = defaultdict(float)
-        opening = Batch(1, 1, [Request(OpenSession(60_000, b"nonce"))])
-        for machine in (self._leader, self._follower):
-            machine.apply(opening)
+        for command in (RaiseLevel(HIGHEST_LEVEL), OpenSession(60_000, b"nonce")):
+            for machine in (self._leader, self._follower):
+                machine.apply(Batch(1, 1, [Request(command)]))
         self._session_id = self._leader.revision
 
     @contextmanager

@@ -20,7 +20,7 @@ from coord.client.sync import Client
 
 COST, SEARCH = "history-cost", "history-search"
 SMALL, LARGE = f"agent runs, {agent_run.SMALL}", f"agent runs, {agent_run.LARGE}"
-CYCLE = "1 task a call, 64 callers"
+CYCLE, BATCH = "1 task a call, 64 callers", "100 tasks a call, 16 callers"
 _REPEATS: Final = 3
 
 
@@ -62,6 +62,7 @@ def _cost(bench: Bench, _: System) -> Mapping[str, Metrics]:
             SMALL: agents(100),
             LARGE: agents(agent_run.LARGE_BYTES),
             CYCLE: compare(lambda: bench.job(system, "cycle", callers=64)),
+            BATCH: compare(lambda: bench.job(system, "cycle", callers=16, batch=100)),
         }
 
 
