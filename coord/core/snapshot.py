@@ -5,8 +5,7 @@ applied. Rows come table by table in canonical order, so equal states give equal
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from functools import partial
+from collections.abc import Iterable, Iterator
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final
@@ -81,8 +80,8 @@ def restore(
     sharing, reply_kinds = _Sharing(), state.session_tables.reply_kinds
     for name, named in groupby(rows, key=itemgetter(0)):
         columns = tables[name].value_columns if name in tables else None
-        share = sharing.row if columns is None else partial(sharing.row_with, columns)
-        of_table = map(share, map(itemgetter(1), named))
+        given = map(itemgetter(1), named)
+        of_table = map(sharing.row, given) if columns is None else sharing.rows(columns, given)
         if name == META:
             _load_meta(state, *of_table)
             seen_meta = True
@@ -143,13 +142,16 @@ class _Sharing:
         shared: GivenRow = self._shared(row)
         return shared
 
-    def row_with(self, value_columns: tuple[int, ...], row: GivenRow) -> GivenRow:
-        """Do the same as `row`, for a row that can hold large values only in these columns."""
-        for column in value_columns:
-            value = row[column]
-            if type(value) is bytes and len(value) >= _LARGE_BYTES:
-                return self.row(row)
-        return row
+    def rows(self, value_columns: tuple[int, ...], rows: Iterable[GivenRow]) -> Iterator[GivenRow]:
+        """Do the same as `row`, for rows that can hold large values only in these columns."""
+        for row in rows:
+            for column in value_columns:
+                value = row[column]
+                if value and type(value) is bytes and len(value) >= _LARGE_BYTES:
+                    yield self.row(row)
+                    break
+            else:
+                yield row
 
     def part(self, part: Any) -> Any:
         """Return an equal part of a reply of the same class that was read earlier, if there is one;

@@ -105,7 +105,7 @@ class Capture:
         ended = self._ended
         if ended is not None and ended[1] != task.mod_revision:
             self._guarded(self._add_lease)
-        if self._history.records(task.queue):
+        if self._ended is not None or self._history.records(task.queue):
             self._guarded(self._add_task, task)
 
     def entry_applied(self, events: Iterable[Event]) -> None:
@@ -168,8 +168,17 @@ class Capture:
         serial, (namespace, queue), state = task.serial, task.queue, _STATE_NAMES[task.state]
         error = error_text(task) if task.last_error or task.cause else ""
         head: tuple[Any, ...] = (
-            *(task.mod_revision, serial, namespace, queue, end, state, task.type, task.labels),
-            *(error and _first_line(error), task.submitted_wall_ms, task.finished_wall_ms),
+            task.mod_revision,
+            serial,
+            namespace,
+            queue,
+            end,
+            state,
+            task.type,
+            task.labels,
+            error and _first_line(error),
+            task.submitted_wall_ms,
+            task.finished_wall_ms,
             task.attempt,
         )
         body: tuple[Any, ...] = (task.payload, task.result, task.idempotency_key)

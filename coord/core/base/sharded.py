@@ -10,6 +10,7 @@ nothing that the state machine does can depend on it.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final, Generic, TypeVar
 
 K = TypeVar("K")
@@ -45,6 +46,27 @@ class ShardedDict(Generic[K, V]):
     def get(self, key: K) -> V | None:
         """Return the value of a key, or None."""
         return self._shards[(hash(key) >> _RUN_BITS) % _SHARDS if self._split else 0].get(key)
+
+    def values_of(self, keys: Iterable[K]) -> Iterator[V]:
+        """Yield the values of these keys, each only when it is asked for. Raises KeyError."""
+        for key in keys:
+            yield self._shards[(hash(key) >> _RUN_BITS) % _SHARDS if self._split else 0][key]
+
+    def update(self, pairs: Iterable[tuple[K, V]]) -> list[K]:
+        """Set many values, and return their keys in the given order."""
+        keys: list[K] = []
+        rest = iter(pairs)
+        for key, value in rest:
+            self.put(key, value)
+            keys.append(key)
+            if self._split:
+                break
+        shards = self._shards
+        for key, value in rest:
+            shards[(hash(key) >> _RUN_BITS) % _SHARDS][key] = value
+            keys.append(key)
+        self.size = sum(map(len, shards))
+        return keys
 
     def put(self, key: K, value: V) -> V | None:
         """Set the value of a key. Return the one that it had, or None."""

@@ -34,6 +34,7 @@ GivenRow = Sequence[Any]  # a row that was read back; it may be a list
 UNLIMITED: Final = 1 << 62
 _SLICE_WEIGHT: Final = 256 * 1024  # of the rows that a view returns at a time
 _SAVED_ROW_BYTES: Final = 150  # the overhead of a saved row
+_ABSENT_WEIGHT: Final = 1_024  # in a slice: passing a key takes as long as reading a small row
 
 
 class ViewGivenUpError(Exception):
@@ -129,7 +130,7 @@ class Table(Generic[K, V]):
 
     def records(self, keys: Iterable[K]) -> Iterator[V]:
         """Yield the records of these keys, each only when it is asked for."""
-        return map(self._rows.__getitem__, keys)
+        return self._rows.values_of(keys)
 
     def __getitem__(self, key: K) -> V:
         return self._rows[key]
@@ -214,14 +215,9 @@ class Table(Generic[K, V]):
         """Insert rows that a view emitted. No view of the table may be open yet. `decode` replaces
         the table's own function."""
         invariant(not self._views, "loaded table is not frozen", self.name)
-        decode = decode or self._decode
         records = self._rows
         before = len(records)
-        keys = []
-        for row in rows:
-            key, record = decode(row)
-            records.put(key, record)
-            keys.append(key)
+        keys = records.update(map(decode or self._decode, rows))
         invariant(len(records) == before + len(keys), "loaded keys are new", self.name)
         self._keys.update(keys)
         self.size = records.size
@@ -328,7 +324,7 @@ class View(Generic[K, V]):
                 row = encode(key, live[key])
             self._cursor = key
             if row is None:
-                weight += _SAVED_ROW_BYTES
+                weight += _ABSENT_WEIGHT
                 continue
             rows.append(row)
             weight += weight_of(row)

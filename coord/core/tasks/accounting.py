@@ -37,10 +37,10 @@ def tables_size(tables: TaskTables) -> int:
 def task_size(task: Task, *, compact: bool) -> int:
     """Return the bytes of a task. For `compact`, see `is_compact`."""
     size = (_COMPLETED_TASK_BYTES if compact else TASK_BYTES) + task.journal_size
-    if task.payload:  # most fields are empty, and a call costs more than a test
-        size += size_of(task.payload)
-    if task.result:
-        size += size_of(task.result)
+    if value := task.payload:  # most fields are empty, and a call costs more than a test
+        size += len(value) if isinstance(value, bytes) else value.size
+    if value := task.result:
+        size += len(value) if isinstance(value, bytes) else value.size
     if task.checkpoint:
         size += size_of(task.checkpoint)
     if task.last_error:

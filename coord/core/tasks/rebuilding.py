@@ -24,7 +24,7 @@ from coord.core.tasks.records import TASK, Task
 from coord.core.tasks.retention import arm_line, line_of
 from coord.core.tasks.states import CLAIMED, FINISHED, READY, TaskState
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import arm, enter_keyed, pinned_until_ms, sorted_index
+from coord.core.tasks.transitions import arm, enter_keyed, has_timer, pinned_until_ms, sorted_index
 
 _ReadyRanks = dict[tuple[Name, str, Needs | None, int, tuple[Gate, ...]], list[int]]
 """Ranks by queue, type, needs, place of the view, and gates."""
@@ -128,12 +128,7 @@ def _enter_all(
         else:
             entering.setdefault((task.queue, now_in), []).append(task.serial)
         resize(tables, queue, task, task_size(task, compact=False))
-        if (
-            now_in is not READY
-            or task.dies_at_ms
-            or task.options.schedule_to_start_timeout_ms
-            or (task.needs is not None and pinned_until_ms(task))
-        ):  # only then is there something to wait for
+        if has_timer(task):
             arm(ctx, task)
     for (name, now_in), keys in entering.items():
         queue = tables.queues[name]

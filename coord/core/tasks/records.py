@@ -231,6 +231,7 @@ def encode_task(_: int, t: Task) -> Row:
     return row if t.given_back is None else (*row, t.given_back)
 
 
+@lru_cache(4_096)
 def _options_row(options: StoredOptions) -> Row:
     """Return the row of a task's options. Those of later feature levels are included only if they
     differ from their defaults, so a new option does not change existing rows."""
@@ -305,12 +306,12 @@ def decode_task(row: GivenRow) -> tuple[int, Task]:
     lease = row[17]
     task = Task(  # slices and unpacking would take twice as long
         row[0],
-        name_in_row(row[1]),
+        _shared_name(row[1]) if type(row[1]) is str else name_in_row(row[1]),
         row[2],
         row[3],
         row[4],
         row[5],
-        labels_in_row(row[6]),
+        labels_in_row(row[6]) if row[6] else (),
         _shared_options(tuple(row[7])),  # one object for equal options: there may be a million
         row[8],
         row[9],
@@ -367,6 +368,9 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
         task.trace = row[35]
     if len(row) > 36 and row[36] is not None:
         task.cache_key, task.cached_from = row[36]
+
+
+_shared_name: Final = lru_cache(4_096)(name_in_row)
 
 
 @lru_cache(4_096)

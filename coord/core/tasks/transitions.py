@@ -14,6 +14,7 @@ from coord.core.base.request import EventKind
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending, Holder, pins_of, tenants_of
+from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, Strategy, with_costs
@@ -53,6 +54,7 @@ from coord.core.tasks.tables import TaskTables
 
 _TASK_FINISHED: Final = EventKind.TASK_FINISHED
 _TASK_READY: Final = EventKind.TASK_READY
+_SUCCESS: Final = Result.SUCCESS
 
 HANDOVER_LEVEL: Final = 4
 _WAIT_FOR_A_TIME: Final = frozenset({SCHEDULED, SUSPENDED})
@@ -77,7 +79,8 @@ def wait_or_ready(
     else:
         task.state = READY
     enter(ctx, tables, queue, task)
-    arm(ctx, task)
+    if task.mod_revision != task.serial or has_timer(task):  # a new task has none to remove
+        arm(ctx, task)
     resize(tables, queue, task, task_size(task, compact=False))
     if task.state is READY:
         announce_ready(ctx, queue)
@@ -94,7 +97,7 @@ def announce_ready(ctx: Context, queue: Queue) -> None:
 
 def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lease) -> int:
     """READY to CLAIMED. Return the fencing token."""
-    gates = gates_for(tables.scheduling, task)
+    gates = NO_GATES if task.needs is None else gates_for(tables.scheduling, task)
     if queue.plain:
         rank = rank_key(task.serial, task.priority)
         lease.charged = queue.ready.take(task.type, task.needs, rank, gates)
@@ -175,7 +178,7 @@ def enter_finished(
         tables.finished[task.serial] = None
     if task.serial in tables.end_watchers:
         tables.end_watchers.pop(task.serial)()
-    if len(tables.family.links):
+    if tables.family.links.size:
         _tell_family(tables.family, task)
     if tables.boards.watching:
         tables.boards.task_ended(task.serial)
@@ -324,7 +327,7 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
         reservations.settle_tenant(ctx, tables, queue, task, lease)
     if task.spending is not None:
         reservations.carry_over(ctx, tables, queue, task)
-    if ctx.level >= HANDOVER_LEVEL and lease.result is not Result.SUCCESS:
+    if ctx.level >= HANDOVER_LEVEL and lease.result is not _SUCCESS:
         _note_last_attempt(ctx, task, lease)
     task.lease = None
 
@@ -372,15 +375,15 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Add a task to the index of its present state."""
     now_in = task.state
     if now_in is READY:
-        needs = task.needs
+        needs, gates = task.needs, NO_GATES
         if needs is not None:
             if needs.fairness_key:
                 tenants_of(tables.scheduling, queue.name, queue.ready)
             if needs.affinity_key and not needs.affinity_over:
                 pins = pins_of(tables.scheduling, queue.name, queue.ready)
                 task.needs = tables.share_needs(pins.pin(task.type, needs))
-        gates = gates_for(tables.scheduling, task)
-        look_for(ctx, tables.scheduling, gates)
+            gates = gates_for(tables.scheduling, task)
+            look_for(ctx, tables.scheduling, gates)
         if queue.plain:
             queue.ready.add(task.type, task.needs, rank_key(task.serial, task.priority), gates)
             queue.ready_uneven += task.priority != 0
@@ -415,13 +418,23 @@ def oldest_ready_since_ms(tables: TaskTables, queue: Queue) -> int | None:
     return arrivals[0] if arrivals else None
 
 
+def has_timer(task: Task) -> bool:
+    """Return whether something will happen to an unfinished task by itself."""
+    return bool(
+        task.state is not READY
+        or task.dies_at_ms
+        or task.options.schedule_to_start_timeout_ms
+        or (task.needs is not None and pinned_until_ms(task))
+    )
+
+
 def arm(ctx: Context, task: Task) -> None:
     """Set the timer of a task to the first thing that will happen to it by itself.
 
     This depends on the task alone and not on the time, so a restored node has the same timers,
     including overdue ones."""
-    deadline, until_ms = _deadline_of(task), pinned_until_ms(task)
-    if until_ms:
+    deadline = _deadline_of(task)
+    if task.needs is not None and (until_ms := pinned_until_ms(task)):
         deadline = min(deadline, until_ms) if deadline else until_ms
     if deadline:
         ctx.timers.arm(TASK_TIMER, task.serial, deadline)

@@ -43,6 +43,21 @@ def test_it_agrees_with_a_dictionary_before_and_after_it_is_split(kind: str) -> 
     assert sharded.items() == sorted(plain.items())
 
 
+@pytest.mark.parametrize("kind", KEYS)
+@pytest.mark.parametrize("before", [0, SPLIT_AT - 1, SPLIT_AT + 1])
+@pytest.mark.parametrize("added", [0, 1, SPLIT_AT + 2])
+def test_an_update_equals_one_put_for_each_pair(kind: str, before: int, added: int) -> None:
+    sharded, plain = ShardedDict[Any, Any](), {KEYS[kind](n): None for n in range(before)}
+    for key in plain:
+        sharded.put(key, None)
+    first = max(0, before - 1)  # one key is replaced
+    pairs = {KEYS[kind](number): number for number in range(first, first + added)}
+    assert sharded.update(pairs.items()) == list(pairs)
+    plain |= pairs
+    assert len(sharded) == len(plain)
+    assert list(sharded.values_of(plain)) == list(plain.values())
+
+
 def largest_step_bytes(put: Callable[[Any, int], object], keys: list[Any]) -> int:
     """Return the most memory that was taken for 500 new entries."""
     most = 0
