@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.replication.raft.snapshots.exchange import FEWEST_ENTRIES
+from coord.replication.raft.snapshots.exchange import BACKLOG_ENTRIES, FEWEST_ENTRIES
 from tests.support.replica_world import ReplicaWorld
 
 
@@ -45,9 +45,29 @@ def test_a_small_state_is_written_after_few_entries() -> None:
     assert world.taken == 1
 
 
-@pytest.mark.parametrize(("large_bytes", "expected"), [(1_000, 1), (1 << 30, 0)])
-def test_a_large_state_only_when_the_log_has_grown_as_much(large_bytes: int, expected: int) -> None:
+@pytest.mark.parametrize(("times_the_log", "expected"), [(3, 1), (5, 0)])
+def test_a_large_state_when_the_log_has_a_quarter_of_its_size(
+    times_the_log: int, expected: int
+) -> None:
     world = World()
-    world.replica.snapshots._taker.bytes_taken = large_bytes  # of the one before
+    taker = world.replica.snapshots._taker
+    taker.bytes_taken = 1 << 30  # of the one before
     world.grow(FEWEST_ENTRIES + 100)
+    assert world.taken == 0
+    taker.bytes_taken = times_the_log * world.replica.log.size_bytes
+    world.tick()
     assert world.taken == expected
+
+
+def test_a_node_catches_up_before_it_takes_an_early_snapshot() -> None:
+    world = World()
+    taker = world.replica.snapshots._taker
+    taker.bytes_taken = 1 << 30
+    world.grow(FEWEST_ENTRIES + 100)
+    for _ in range(BACKLOG_ENTRIES + 1):
+        world.replica.propose(b"x")
+    taker.bytes_taken = 0  # as after a restart
+    world.tick()
+    assert world.taken == 0
+    world.grow(1)
+    assert world.taken == 1
