@@ -21,7 +21,7 @@ from coord.client.cluster_types import (
     ResourceUsage,
 )
 from coord.client.context import ClientContext
-from coord.client.transport.channel import ClientMethod
+from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.discovery import STATUS
 from coord.client.transport.errors import (
     CoordError,
@@ -292,11 +292,14 @@ class Cluster:
     async def _digest(self, member: MemberStatus, index: int, timeout_s: float) -> NodeDigest:
         wait_ms = min(DIGEST_WAIT_MS, int(timeout_s * 900))
         request = pb.NodeDigestRequest(min_applied_index=index, wait_ms=wait_ms)
-        connection = self._core.caller.discovery.connection(member.address)
+        # The usual channel fails calls until its next reconnect, even if the node is back.
+        connection = Connection(member.address, access=self._core.caller.discovery.access)
         try:
             reply = await connection.call(NODE_DIGEST, request, timeout_s)
         except CoordError as error:
             return NodeDigest(member.id, member.address, 0, 0, "", error)
+        finally:
+            await connection.close()
         return NodeDigest(
             reply.node_id, member.address, reply.applied_index, reply.revision, reply.digest
         )

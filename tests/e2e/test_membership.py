@@ -208,3 +208,17 @@ async def test_changes_that_are_not_possible_are_refused(
         with pytest.raises(FailedPreconditionError, match="cannot be reached"):
             await client.cluster.remove_member(other)
         assert len(await voters(client)) == 3
+
+
+async def test_a_node_gives_its_digest_as_soon_as_it_has_restarted(cluster: LocalCluster) -> None:
+    """The client's channel to that node may still be waiting to reconnect."""
+    async with Client(endpoints(cluster), name="digests") as client:
+        leader = await asyncio.to_thread(cluster.wait_for_leader)
+        node = next(one for one in cluster.node_ids if one != leader)
+        cluster.kill(node)
+        assert [one.node_id for one in await client.cluster.digests() if one.error] == [node]
+        starting = asyncio.create_task(asyncio.to_thread(cluster.start, node))
+        while not (await asyncio.wait([starting], timeout=0.05))[0]:
+            await client.cluster.digests()
+        await starting
+        assert [one.error for one in await client.cluster.digests()] == [None] * 3
