@@ -82,7 +82,9 @@ class Discovery:
             return
         self.refresh_soon()
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._looked.wait(), min(timeout_s, PROBE_TIMEOUT_S))
+            # In Python 3.11, `wait_for` can swallow the caller's cancellation.
+            async with asyncio.timeout(min(timeout_s, PROBE_TIMEOUT_S)):
+                await self._looked.wait()
         self._looked.set()
 
     def pick(self) -> Connection:
