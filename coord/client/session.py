@@ -156,7 +156,8 @@ class Session:
             raise SessionExpiredError("the session has ended", "SESSION_NOT_FOUND")
         self._room.clear()
         try:
-            await asyncio.wait_for(self._room.wait(), deadline.remaining_s)
+            async with asyncio.timeout(deadline.remaining_s):
+                await self._room.wait()
         except TimeoutError:
             raise BusyError(TOO_MANY, "BUSY", retryable=True) from None
 

@@ -136,7 +136,8 @@ class Batcher(Generic[Item, Result]):
         while self._is_full(size_bytes):
             self._room.clear()
             try:
-                await asyncio.wait_for(self._room.wait(), deadline.remaining_s)
+                async with asyncio.timeout(deadline.remaining_s):
+                    await self._room.wait()
             except TimeoutError:
                 raise BusyError(TOO_MANY, "BUSY", retryable=True) from None
             if self._closed:
