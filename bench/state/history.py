@@ -88,4 +88,5 @@ def _row(number: int, at_ms: int) -> Row:
         revision, revision, "", queue, lease, state, kind, labels, error, at_ms - 99, at_ms, 1
     )
     terms = " ".join([run_terms("", queue, TASK, kind, state), *label_terms("", labels)])
-    return (revision, revision, at_ms, terms, error, sealed(msgpack.packb(head)), _BODY, b"")
+    packed = sealed(msgpack.packb(head))
+    return (revision, revision, at_ms, terms, error, packed, _BODY, b"", (revision,))

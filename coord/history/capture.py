@@ -3,7 +3,7 @@ the state has into rows. Large values stay in the value store, and rows refer to
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 import msgpack
@@ -18,10 +18,11 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
 from coord.core.tasks.causes import Cause, error_text
 from coord.core.tasks.records import Lease, Task
-from coord.core.tasks.states import CANCELLED, TaskState
+from coord.core.tasks.states import CANCELLED, COMPLETED, TaskState
 from coord.core.workflows.state.records import TERMINAL, Workflow, WorkflowEvent
 from coord.core.workflows.state.tables import flow_tables
 from coord.history import workflows
+from coord.history.blocks import MAX_VALUE_BYTES, Block
 from coord.history.catalog import Gap, GapReason
 from coord.history.records import HELD, TASK, WORKFLOW, Row, sealed
 from coord.history.terms import label_terms, run_terms, term
@@ -57,6 +58,7 @@ class Capture:
         # The task, revision, error and `LeaseEnd` of the last lease, until the task's next state
         # is known.
         self._ended: tuple[Task, int, str, list[Any]] | None = None
+        self._block: Block | None = None  # until the end of the entry at most
         self._has_failed = False
         self.observe(state)
 
@@ -113,6 +115,8 @@ class Capture:
         can change them after their end."""
         if self._ended is not None:
             self._guarded(self._add_lease)
+        if self._block is not None:
+            self._guarded(self._add_block)
         flows = self._flows
         if flows.workflows.size and self._history.settings.enabled:
             for name in [event.subject for event in events if event.kind is _CHANGED]:
@@ -144,7 +148,7 @@ class Capture:
                 self._has_failed = True
             else:
                 return
-        self._ended = None
+        self._ended = self._block = None
         self._refs.clear()
         from_ms = to_ms = self._ctx.wall_ms
         if self.gaps and self.gaps[-1].reason == reason:
@@ -181,7 +185,8 @@ class Capture:
             task.finished_wall_ms,
             task.attempt,
         )
-        body: tuple[Any, ...] = (task.payload, task.result, task.idempotency_key)
+        payload, result = task.payload, task.result
+        body: tuple[Any, ...] = (payload, result, task.idempotency_key)
         terms = run_terms(namespace, queue, TASK, task.type, state)
         flow, has_links = task.flow, self._tables.family.links.size
         if task.labels or flow is not None or has_links:
@@ -194,7 +199,30 @@ class Capture:
         if task.journal_size or task.spending is not None or flow is not None:
             given = None if flow is None else workflows.input_of(self._state, task)
             body += (self._steps_of(serial), _spending_of(task), given)
+        elif (
+            task.state is COMPLETED
+            and not error
+            and task.last_attempt is None  # which may have had an error
+            and type(payload) is bytes
+            and type(result) is bytes
+            and len(payload) + len(result) <= MAX_VALUE_BYTES
+        ):
+            if self._block is None or not self._block.add(terms, head, body):
+                self._add_block()
+                self._block = Block(terms, head, body)
+            return
         self._add(head, terms, error, body)
+
+    def _add_block(self) -> None:
+        block, self._block = self._block, None
+        if block is None:
+            return
+        heads, serials = block.heads, block.serials
+        if len(heads) == 1:
+            self._add(heads[0], block.terms, "", block.bodies[0])
+        else:
+            key = heads[0][0], min(serials), self._ctx.wall_ms
+            self._add_row(key, block.terms, "", heads, block.bodies, serials)
 
     def _add_workflow(self, workflow: Workflow) -> None:
         state, flows, namespace = self._state, self._flows, workflow.name[0]
@@ -237,14 +265,25 @@ class Capture:
     def _add(
         self, head: tuple[Any, ...], terms: str, error: str, body: Any, at_ms: int = 0
     ) -> None:
+        key = head[0], head[1], at_ms or self._ctx.wall_ms
+        self._add_row(key, terms, error, head, body, () if body is None else (head[1],))
+
+    def _add_row(
+        self,
+        key: tuple[int, int, int],
+        terms: str,
+        error: str,
+        head: Any,
+        body: Any,
+        serials: Sequence[int],
+    ) -> None:
         packed_head, refs, held = sealed(self._pack(head)), self._refs, b""
         packed_body = None if body is None else sealed(self._pack(body))
         if refs:
             held = b"".join([HELD.pack(ref.key, ref.size) for ref in refs])
             refs.clear()
             self._values.hold(held)
-        at_ms = at_ms or self._ctx.wall_ms
-        self.rows.append((head[0], head[1], at_ms, terms, error, packed_head, packed_body, held))
+        self.rows.append((*key, terms, error, packed_head, packed_body, held, serials))
         size = _ROW_BYTES + len(packed_head) + len(packed_body or b"") + len(error) + len(held)
         self.row_bytes += size
         self.queued_bytes += size

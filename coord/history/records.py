@@ -9,7 +9,7 @@ with a default."""
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
@@ -122,9 +122,10 @@ class WorkflowBody(NamedTuple):
     events: tuple[tuple[Any, ...], ...]
 
 
-Row = tuple[int, int, int, str, str, bytes, bytes | None, bytes]
+Row = tuple[int, int, int, str, str, bytes, bytes | None, bytes, Sequence[int]]
 """A record on its way to the store: its revision, serial, time, search terms and error, its sealed
-head and body, and its `HELD` values. A lease alone has no body."""
+head and body, its `HELD` values, and the serials of its runs. A lease alone has neither a body nor
+a run. A block (see `coord.history.blocks`) has several runs, and the lowest of their serials."""
 
 
 def sealed(packed: bytes) -> bytes:

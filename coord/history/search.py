@@ -85,8 +85,7 @@ class _Search:
         last, most = min(last, self._last), self._count
         while first <= last:
             found, lowest = segment.search(wanted, first, last, most)
-            if found:
-                heads += segment.heads(found[: self._count - len(heads)])
+            heads += segment.heads(found, self._last, self._count - len(heads))
             if not lowest:
                 break
             self._left -= most

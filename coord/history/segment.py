@@ -13,12 +13,15 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+import msgpack
+
 from coord.core.history.state import Erasure
 from coord.core.tasks.records import serial_of
-from coord.history.records import HELD, DamagedError, Head, Row, unsealed
+from coord.history.blocks import REACH, heads_in
+from coord.history.records import HELD, DamagedError, Head, Row, sealed, unsealed
 from coord.history.terms import erasure_query, error_terms
 
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 _PAGE_BYTES: Final = 4_096
 _ROWS_AT_ONCE: Final = 200
 _SETTINGS: Final = f"""
@@ -32,15 +35,16 @@ _SETTINGS: Final = f"""
     PRAGMA temp_store = MEMORY;
     PRAGMA cache_size = -512;
 """
-# `listed` is true for the newest record of a finished run. `search` has its folded errors.
+# `listed` is true for the newest record of a finished run. `search` has its folded errors. The
+# serials of a block are between `serial` and `serial + span`; other records have a `span` of 0.
 _SCHEMA: Final = f"""
     BEGIN;
     CREATE TABLE catalog (id INTEGER PRIMARY KEY, stored BLOB);
     CREATE TABLE records (
-        revision INTEGER PRIMARY KEY, serial INTEGER, at_ms INTEGER, listed INTEGER,
+        revision INTEGER PRIMARY KEY, serial INTEGER, at_ms INTEGER, listed INTEGER, span INTEGER,
         head BLOB, search BLOB, error BLOB, body BLOB
     );
-    CREATE INDEX by_serial ON records (serial);
+    CREATE INDEX by_serial ON records (serial, span);
     CREATE VIRTUAL TABLE terms USING fts5(words, content='', detail=none, columnsize=0,
         tokenize='ascii');
     CREATE TABLE batches (last INTEGER PRIMARY KEY, first INTEGER, min_ms INTEGER, max_ms INTEGER);
@@ -127,17 +131,18 @@ class Segment:
         words: list[Any] = []
         held: list[Any] = []
         # sqlite3 binds int, str and bytearray several times faster than bytes, bool and None.
-        for revision, serial, at_ms, terms, error, head, body, entries in rows:
+        for revision, serial, at_ms, terms, error, head, body, entries, serials in rows:
             search, listed = searched.get(revision), 0 if revision in unlisted else 1
-            records += (revision, serial, at_ms, listed, bytearray(head))
+            span = max(serials) - serial if len(serials) > 1 else 0
+            records += (revision, serial, at_ms, listed, span, bytearray(head))
             records += (bytearray(search) if search else "", error, bytearray(body) if body else "")
             words += (revision, f"{terms} {error_terms(search)}" if search else terms)
             if entries:
                 held += (revision, bytearray(entries))
-        self._insert("records", 8, records)
+        self._insert("records", 9, records)
         self._insert("terms (rowid, words)", 2, words)
         self._insert("held", 2, held)
-        times = records[2::8]
+        times = records[2::9]
         self._insert("batches", 4, [rows[-1][0], rows[0][0], min(times), max(times)])
 
     def unlist(self, serials: Iterable[int]) -> None:
@@ -150,15 +155,28 @@ class Segment:
         """Delete the records up to a revision that an erasure names. Return whether there were
         any."""
         where = "revision IN (SELECT rowid FROM terms WHERE terms MATCH ?)"
+        was_in_block = False
         if serial := serial_of(erasure.task_id):
             if not any(_is_named(one.head, erasure) for one in self.records_of(serial, 1)):
                 return False
-            where = "serial = ?"
+            for first, head in self._in_blocks(serial):
+                if head.revision <= revision:
+                    self._erase_from_block(first, head.revision - first)
+                    was_in_block = True
+            where = "serial = ? AND NOT span"
         where += " AND revision <= ?"
         given = (serial or erasure_query(erasure), revision)
         erased = f"SELECT revision FROM records WHERE {where}"
         self._db.execute(f"DELETE FROM held WHERE revision IN ({erased})", given)
-        return self._db.execute(f"DELETE FROM records WHERE {where}", given).rowcount > 0
+        deleted = self._db.execute(f"DELETE FROM records WHERE {where}", given).rowcount
+        return was_in_block or deleted > 0
+
+    def _erase_from_block(self, first: int, index: int) -> None:
+        query = "SELECT head, body FROM records WHERE revision = ?"
+        heads, bodies = (list(unsealed(_blob(one))) for one in self._row(query, first))
+        heads[index] = bodies[index] = None
+        given = sealed(msgpack.packb(heads)), sealed(msgpack.packb(bodies)), first
+        self._db.execute("UPDATE records SET head = ?, body = ? WHERE revision = ?", given)
 
     def seal(self) -> None:
         """Merge the index into one tree, which makes searches faster, and `sync`."""
@@ -186,8 +204,7 @@ class Segment:
     def earlier_errors(self, serials: Iterable[int]) -> list[tuple[int, bytes]]:
         """Return the serial and the error of each record of these runs."""
         query = "SELECT group_concat(serial || ' ' || hex(error)) FROM records WHERE serial IN "
-        pairs = [item.partition(b" ") for item in _items(self._one(query + _set(serials)))]
-        return [(int(serial), _unhexed(error)) for serial, _, error in pairs]
+        return _numbered(self._one(query + _set(serials)))
 
     def revisions_within(self, since_ms: int, until_ms: int) -> tuple[int, int]:
         """Return the first and the last revision of the batches that overlap a period."""
@@ -212,29 +229,65 @@ class Segment:
         count, lowest, found = self._db.execute(query, given).fetchone()
         return sorted(map(int, _items(found)), reverse=True), lowest if count == most else 0
 
-    def heads(self, revisions: Iterable[int]) -> list[Head]:
-        """Return the heads of records, newest first."""
-        query = f"SELECT group_concat(hex(head)) FROM records WHERE revision IN {_set(revisions)}"
-        return sorted([_head(item) for item in _items(self._one(query))], reverse=True)
+    def heads(self, revisions: Sequence[int], last: int, most: int) -> list[Head]:
+        """Return up to `most` heads of these records, none after the revision `last`. Both lists
+        start with the newest."""
+        query = "SELECT group_concat(revision || ' ' || hex(head)) FROM records WHERE revision IN "
+        heads: list[Head] = []
+        while revisions and (count := most - len(heads)) > 0:
+            for _, head in sorted(_numbered(self._one(query + _set(revisions[:count]))))[::-1]:
+                if len(heads) < most:
+                    heads += [one for one in heads_in(unsealed(head)) if one.revision <= last]
+            revisions = revisions[count:]
+        return heads[:most]
 
     def records_of(self, serial: int, most: int) -> list[Stored]:
         """Return the newest records of a run, newest first."""
         query = """
             SELECT group_concat(hex(head) || ' ' || hex(error)) FROM (
-                SELECT head, error FROM records WHERE serial = ? ORDER BY revision DESC LIMIT ?
+                SELECT head, error FROM records WHERE serial = ? AND span = 0
+                ORDER BY revision DESC LIMIT ?
             )
         """
         pairs = [item.partition(b" ") for item in _items(self._one(query, serial, most))]
         found = [Stored(_head(h), _unhexed(e).decode(errors="replace")) for h, _, e in pairs]
-        return sorted(found, reverse=True)
+        found += [Stored(head, "") for _, head in self._in_blocks(serial)]
+        return sorted(found, reverse=True)[:most]
+
+    def _in_blocks(self, serial: int) -> list[tuple[int, Head]]:
+        """Return the key of the block that has a task, and the task's head."""
+        query = """
+            SELECT group_concat(revision || ' ' || hex(head)) FROM records
+            WHERE serial BETWEEN ? AND ? AND span > 0 AND serial + span >= ?
+        """
+        return [
+            (first, Head(*head))
+            for first, heads in _numbered(self._one(query, serial - 2 * REACH, serial, serial))
+            for head in unsealed(heads)
+            if head is not None and head[1] == serial
+        ]
 
     def body(self, revision: int) -> Any:
         """Return the body of a run."""
-        query = "SELECT (SELECT body FROM records WHERE revision = ?)"
-        return unsealed(_blob(self._one(query, revision)))
+        query = """
+            SELECT revision, span, body FROM records WHERE revision <= ?
+            ORDER BY revision DESC LIMIT 1
+        """
+        first, span, stored = self._row(query, revision)
+        body = unsealed(_blob(stored))
+        index = revision - first
+        if index >= (len(body) if span else 1):
+            raise DamagedError("a record is missing")
+        return body[index] if span else body
 
     def _one(self, query: str, *given: object) -> Any:
-        return self._db.execute(query, given).fetchone()[0]
+        return self._row(query, *given)[0]
+
+    def _row(self, query: str, *given: object) -> Any:
+        row = self._db.execute(query, given).fetchone()
+        if row is None:
+            raise DamagedError("a record is missing")
+        return row
 
     def _insert(self, table: str, width: int, fields: list[Any]) -> None:
         """Insert rows in groups of one size, because compiling a statement costs more than running
@@ -271,6 +324,12 @@ def _set(numbers: Iterable[int]) -> str:
 
 def _items(joined: bytes | None) -> list[bytes]:
     return joined.split(b",") if joined else []
+
+
+def _numbered(joined: bytes | None) -> list[tuple[int, bytes]]:
+    """Return the pairs in a list of numbers, each followed by a space and hexadecimal digits."""
+    pairs = [item.partition(b" ") for item in _items(joined)]
+    return [(int(number), _unhexed(digits)) for number, _, digits in pairs]
 
 
 def _unhexed(digits: bytes | None) -> bytes:

@@ -207,7 +207,7 @@ class Store:
     def _combine(self, rows: list[Row]) -> tuple[dict[int, bytes], set[int]]:
         """Supersede the earlier records of the runs that have finished. By revision, return the
         errors of all their attempts, and the rows that are superseded themselves."""
-        newest = {row[1]: row[0] for row in rows if row[6] is not None}
+        newest = {serial: row[0] for row in rows for serial in row[8]}
         errors: dict[int, list[bytes]] = {}  # by serial, newest first
         for row in reversed(rows):
             if row[4]:
@@ -341,13 +341,15 @@ def _supersede(segment: Segment, serials: list[int]) -> list[tuple[int, bytes]]:
 
 def _extended(extent: Extent, rows: list[Row]) -> Extent:
     serials, times = [row[1] for row in rows], [row[2] for row in rows]
+    blocks = [row[8] for row in rows if len(row[8]) > 1]
+    serials += map(max, blocks)
     if extent.records:
         serials += (extent.first_serial, extent.last_serial)
         times += (extent.first_ms, extent.last_ms)
     held = HELD.iter_unpack(b"".join([row[7] for row in rows]))
     return replace(
         extent,
-        records=extent.records + len(rows),
+        records=extent.records + len(rows) + sum(map(len, blocks)) - len(blocks),
         value_bytes=extent.value_bytes + sum([max(size, MIN_VALUE_BYTES) for _, size in held]),
         first_ms=min(times),
         last_ms=max(times),

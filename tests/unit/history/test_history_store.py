@@ -36,7 +36,7 @@ def row(number: int, body: bytes = b"secret") -> Row:
     head = (number, number, "", "q", None, "completed", "", (), "", 0, number * 1_000)
     terms = run_terms("", "q", "task", "", "completed")
     packed = sealed(msgpack.packb(head)), sealed(msgpack.packb((body, b"", "")))
-    return (number, number, number * 1_000, terms, "", *packed, b"")
+    return (number, number, number * 1_000, terms, "", *packed, b"", (number,))
 
 
 def write(store: Store, *rows: Row, settings: HistorySettings = SETTINGS, **more) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant, mutant
 
 _RUNS: Final = "tests/unit/history/test_history_runs.py"
+_BLOCKS: Final = "tests/unit/history/test_history_blocks.py"
 _STORE: Final = "tests/unit/history/test_history_store.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -23,6 +24,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "head.namespace == erasure.namespace",
         "True",
         _RUNS,
+    ),
+    mutant(
+        "block-mixes-search-terms",
+        "coord/history/blocks.py",
+        " or terms != self.terms",
+        "",
+        _BLOCKS,
+    ),
+    mutant(
+        "page-repeats-a-block",
+        "coord/history/segment.py",
+        " if one.revision <= last]",
+        "]",
+        _BLOCKS,
     ),
     mutant(
         "replay-restores-erased-runs",
