@@ -6,7 +6,8 @@ import itertools
 import json
 import operator
 import os
-from contextlib import AsyncExitStack
+from collections.abc import AsyncGenerator
+from contextlib import AsyncExitStack, aclosing
 from importlib import import_module
 from typing import Annotated, Any, TypedDict
 
@@ -52,15 +53,23 @@ class _GraphDriver(Driver):
         builder = StateGraph(Conversation).add_node(answer).add_edge(START, "answer")
         graph = builder.add_conditional_edges("answer", route).compile(checkpointer=self._saver)
 
-        async def run(_: int) -> int:
-            thread = f"{job.name}-{next(numbers)}"
-            config = {"configurable": {"thread_id": thread}}
-            state = await graph.ainvoke({"messages": [thread]}, config, durability="sync")
-            if len(state["messages"]) != STEPS + 1:
-                raise BenchError(f"thread {thread} has {len(state['messages'])} messages")
-            return STEPS
+        async def steps() -> AsyncGenerator[int]:
+            while True:
+                thread, count = f"{job.name}-{next(numbers)}", 0
+                given, config = {"messages": [thread]}, {"configurable": {"thread_id": thread}}
+                states = graph.astream(given, config, stream_mode="values", durability="sync")
+                async with aclosing(states):
+                    async for state in states:
+                        if (count := len(state["messages"]) - 1) > 0:
+                            yield 1
+                if count != STEPS:
+                    raise BenchError(f"thread {thread} has had {count} steps")
 
-        return run
+        # An operation is a step: threads end their runs in waves, which are too few to count.
+        callers = [steps() for _ in range(job.callers)]
+        for caller in callers:
+            self._stack.push_async_callback(caller.aclose)
+        return lambda number: anext(callers[number])
 
 
 class CoordGraphDriver(_GraphDriver):

@@ -63,6 +63,8 @@ _NOT_BYTES: tuple[type, ...] = (int, float, list, tuple, set, dict, type(None))
 
 
 def to_bytes(text: Key) -> bytes:
+    if type(text) is bytes:
+        return text
     if isinstance(text, str):
         return text.encode()
     if isinstance(text, _NOT_BYTES):
@@ -445,25 +447,27 @@ def _first_key(prefix: Key) -> bytes:
 
 
 def _txn_message(txn: Txn) -> pb.TxnRequest:
-    return pb.TxnRequest(
-        compare=[_compare_message(c) for c in txn.compare],
-        success=[_op_message(op) for op in txn.success],
-        failure=[_op_message(op) for op in txn.failure],
-    )
+    """Build the parts in place, because a message that is added to another one is copied."""
+    message = pb.TxnRequest()
+    for one in txn.compare:
+        _fill_compare(message.compare.add(), one)
+    for op in txn.success:
+        _fill_op(message.success.add(), op)
+    for op in txn.failure:
+        _fill_op(message.failure.add(), op)
+    return message
 
 
-def _compare_message(compare: Compare) -> pb.Compare:
-    message = pb.Compare(
-        key=to_bytes(compare.key),
-        range_end=to_bytes(compare.range_end),
-        result=_RELATIONS[compare.relation],
-    )
+def _fill_compare(message: pb.Compare, compare: Compare) -> None:
+    message.key, message.result = to_bytes(compare.key), _RELATIONS[compare.relation]
+    if compare.range_end != b"":
+        message.range_end = to_bytes(compare.range_end)
     operand = compare.operand
     if compare.target == "value":
         if isinstance(operand, int):
             raise TypeError("a value must be compared with bytes or a string")
         message.target, message.value = pb.Compare.VALUE, to_bytes(operand)
-        return message
+        return
     if not isinstance(operand, int):
         raise TypeError(f"{compare.target} must be compared with an integer")
     match compare.target:
@@ -475,26 +479,29 @@ def _compare_message(compare: Compare) -> pb.Compare:
             message.target, message.mod_revision = pb.Compare.MOD, operand
         case "lease":
             message.target, message.lease = pb.Compare.LEASE, operand
-    return message
 
 
-def _op_message(op: Op) -> pb.RequestOp:
+def _fill_op(message: pb.RequestOp, op: Op) -> None:
     match op:
+        case Put():
+            put = message.request_put
+            put.key, put.value = to_bytes(op.key), to_bytes(op.value)
+            if op.lease or op.prev_kv:
+                put.MergeFrom(pb.PutRequest(lease=op.lease, prev_kv=op.prev_kv))
         case Get(key, range_end, limit):
             get = pb.RangeRequest(key=to_bytes(key), range_end=to_bytes(range_end), limit=limit)
-            return pb.RequestOp(request_range=get)
-        case Put(key, value, lease, prev_kv):
-            put = pb.PutRequest(
-                key=to_bytes(key), value=to_bytes(value), lease=lease, prev_kv=prev_kv
-            )
-            return pb.RequestOp(request_put=put)
+            message.MergeFrom(pb.RequestOp(request_range=get))
         case Delete(key, range_end, prev_kv):
             delete = pb.DeleteRangeRequest(
                 key=to_bytes(key), range_end=to_bytes(range_end), prev_kv=prev_kv
             )
-            return pb.RequestOp(request_delete_range=delete)
+            message.MergeFrom(pb.RequestOp(request_delete_range=delete))
         case Txn():
-            return pb.RequestOp(request_txn=_txn_message(op))
+            message.MergeFrom(pb.RequestOp(request_txn=_txn_message(op)))
+        case _:
+            raise TypeError(
+                f"a transaction takes Get, Put, Delete and Txn, not {type(op).__name__}"
+            )
 
 
 def _range(reply: pb.RangeResponse) -> RangeResult:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
 from typing import Any, Final, assert_never
 
 from coord.codec.errors import DecodeError
@@ -92,30 +93,24 @@ def txn_of(m: pb.TxnRequest) -> KvTxn:
     )
 
 
+# The member of the union that each target names. One that is not set reads as 0 or empty.
+_OPERANDS: Final = {
+    CompareTarget.VERSION: "version",
+    CompareTarget.CREATE: "create_revision",
+    CompareTarget.MOD: "mod_revision",
+    CompareTarget.VALUE: "value",
+    CompareTarget.LEASE: "lease",
+}
+_target_of: Final = cache(CompareTarget)  # calling an enumeration is slow
+_result_of: Final = cache(CompareResult)
+
+
 def _compare_of(m: pb.Compare) -> KvCompare:
     try:
-        target, result = CompareTarget(m.target), CompareResult(m.result)
+        target, result = _target_of(m.target), _result_of(m.result)
     except ValueError as error:
         raise DecodeError(f"the transaction has an unknown comparison: {error}") from None
-    return KvCompare(m.key, target, result, _operand(m, target), m.range_end)
-
-
-def _operand(m: pb.Compare, target: CompareTarget) -> int | bytes:
-    """Return the member of the union that the target names. If it is not set, it reads as 0 or
-    empty."""
-    match target:
-        case CompareTarget.VERSION:
-            return m.version
-        case CompareTarget.CREATE:
-            return m.create_revision
-        case CompareTarget.MOD:
-            return m.mod_revision
-        case CompareTarget.VALUE:
-            return m.value
-        case CompareTarget.LEASE:
-            return m.lease
-        case _:
-            assert_never(target)
+    return KvCompare(m.key, target, result, getattr(m, _OPERANDS[target]), m.range_end)
 
 
 def _op_of(m: pb.RequestOp) -> KvOp:
@@ -181,11 +176,14 @@ def delete_response(reply: KvDeleteReply, header: pb.ResponseHeader) -> pb.Delet
 
 
 def txn_response(reply: KvTxnReply, header: pb.ResponseHeader) -> pb.TxnResponse:
-    return pb.TxnResponse(
-        header=header,
-        succeeded=reply.succeeded,
-        responses=[_response_op(item) for item in reply.responses],
-    )
+    message = pb.TxnResponse(header=header, succeeded=reply.succeeded)
+    responses = message.responses
+    for item in reply.responses:
+        if type(item) is KvPutReply and item.prev_kv is None:  # the usual step, built in place
+            responses.add().response_put.header.revision = item.revision
+        else:
+            responses.append(_response_op(item))
+    return message
 
 
 def _response_op(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator
 from typing import Final
 from urllib.parse import quote, unquote
@@ -9,6 +10,7 @@ from urllib.parse import quote, unquote
 from coord.client import Client, KeyValue, prefix_end
 
 _PAGE_KEYS: Final = 500
+_PLAIN: Final = re.compile(r"[\w.~:@/-]*", re.ASCII).fullmatch  # nothing to quote but slashes
 
 
 def check_prefix(prefix: str) -> str:
@@ -20,6 +22,9 @@ def check_prefix(prefix: str) -> str:
 
 def path(*names: str) -> str:
     """Join names, each followed by a slash. No path is a prefix of one with different names."""
+    joined = "/".join([*names, ""])
+    if _PLAIN(joined) and joined.count("/") == len(names):
+        return joined
     return "".join(quote(name, safe=":@", errors="surrogatepass") + "/" for name in names)
 
 

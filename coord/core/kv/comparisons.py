@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+import operator
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Final, assert_never
+from typing import Any, Final
 
 from coord.core.kv.budget import RequestBudget
 from coord.core.kv.keys import Draft, KeyValue, interval
-
-_NO_KEY: Final = KeyValue(b"", b"", 0, 0, 0, 0)
 
 
 class CompareResult(IntEnum):
@@ -25,6 +25,21 @@ class CompareTarget(IntEnum):
     MOD = 2
     VALUE = 3
     LEASE = 4
+
+
+_RELATIONS: Final[dict[CompareResult, Callable[[Any, Any], bool]]] = {
+    CompareResult.EQUAL: operator.eq,
+    CompareResult.GREATER: operator.gt,
+    CompareResult.LESS: operator.lt,
+    CompareResult.NOT_EQUAL: operator.ne,
+}
+_FIELDS: Final[dict[CompareTarget, Callable[[KeyValue], Any]]] = {
+    CompareTarget.VERSION: operator.attrgetter("version"),
+    CompareTarget.CREATE: operator.attrgetter("create_revision"),
+    CompareTarget.MOD: operator.attrgetter("mod_revision"),
+    CompareTarget.VALUE: operator.attrgetter("value"),
+    CompareTarget.LEASE: operator.attrgetter("lease"),
+}
 
 
 @dataclass(slots=True)
@@ -45,45 +60,14 @@ def holds(draft: Draft, compare: KvCompare, budget: RequestBudget) -> bool:
 
     A key that does not exist has version 0 and revisions 0, but no value: every comparison of its
     value fails."""
+    actual, relation = _FIELDS[compare.target], _RELATIONS[compare.result]
     if compare.range_end:
         low, high = interval(compare.key, compare.range_end)
         budget.look_at(max(1, draft.count(low, high)))
-        found = list(draft.between(low, high))
+        if found := list(draft.between(low, high)):
+            return all(relation(actual(kv), compare.operand) for kv in found)
     else:
         budget.look_at(1)
-        kv = draft.get(compare.key)
-        found = [] if kv is None else [kv]
-    if found:
-        return all(_compare(kv, compare) for kv in found)
-    return compare.target is not CompareTarget.VALUE and _compare(_NO_KEY, compare)
-
-
-def _compare(kv: KeyValue, compare: KvCompare) -> bool:
-    actual, operand = _actual(kv, compare.target), compare.operand
-    match compare.result:
-        case CompareResult.EQUAL:
-            return bool(actual == operand)
-        case CompareResult.NOT_EQUAL:
-            return bool(actual != operand)
-        case CompareResult.GREATER:
-            return bool(actual > operand)
-        case CompareResult.LESS:
-            return bool(actual < operand)
-        case _:
-            assert_never(compare.result)
-
-
-def _actual(kv: KeyValue, target: CompareTarget) -> Any:
-    match target:
-        case CompareTarget.VERSION:
-            return kv.version
-        case CompareTarget.CREATE:
-            return kv.create_revision
-        case CompareTarget.MOD:
-            return kv.mod_revision
-        case CompareTarget.VALUE:
-            return kv.value
-        case CompareTarget.LEASE:
-            return kv.lease
-        case _:
-            assert_never(target)
+        if (kv := draft.get(compare.key)) is not None:
+            return relation(actual(kv), compare.operand)
+    return compare.target is not CompareTarget.VALUE and relation(0, compare.operand)

@@ -6,7 +6,8 @@ concurrent calls. The first call offers its write here for a moment, and the sec
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from coord.client import Put
@@ -32,9 +33,23 @@ class Batcher:
 
     def __init__(self) -> None:
         self._offers: dict[Hashable, dict[str | bytes, Offer]] = {}
+        self._saving: dict[Hashable, asyncio.Event] = {}
+
+    @contextmanager
+    def saving(self, group: Hashable) -> Iterator[None]:
+        """Delay the offers of a group while its own checkpoint is saved. Nothing reads them before
+        that, and the next checkpoint follows it at once."""
+        self._saving[group] = ended = asyncio.Event()
+        try:
+            yield
+        finally:
+            self._saving.pop(group, None)
+            ended.set()
 
     async def offer(self, group: Hashable, change: Put) -> bool:
         """Return whether a checkpoint's transaction has saved the write."""
+        if group in self._saving:
+            await self._saving[group].wait()
         offers = self._offers.setdefault(group, {})
         if change.key in offers or len(offers) >= _MAX_OFFERS:
             return False

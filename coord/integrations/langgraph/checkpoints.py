@@ -18,7 +18,6 @@ from coord.client import (
     Put,
     PutResult,
     RangeResult,
-    Txn,
     TxnResult,
 )
 from coord.integrations.keys import names_in, scan
@@ -63,20 +62,32 @@ class Address(NamedTuple):
 
 class Known(NamedTuple):
     """A stored checkpoint, whose unchanged values its child can take over. `deltas` names the
-    graph's delta channels."""
+    graph's delta channels. If this process wrote it, `number` counts the checkpoints of its
+    namespace so far, and `revision` is also that of the head."""
 
     id: str
     revision: int
     values: dict[str, Value]
     versions: dict[str, Any]
     deltas: frozenset[str]
+    number: int
 
     @classmethod
-    def of(cls, checkpoint: Any, metadata: Any, record: Record, revision: int) -> Known:
+    def of(
+        cls, checkpoint: Any, metadata: Any, record: Record, revision: int, number: int = 0
+    ) -> Known:
         values, versions = checkpoint["channel_values"], dict(checkpoint["channel_versions"])
         snapshots = [name for name, value in values.items() if isinstance(value, _DeltaSnapshot)]
         deltas = frozenset([*(metadata.get("counters_since_delta_snapshot") or ()), *snapshots])
-        return cls(checkpoint["id"], revision, record.values, versions, deltas)
+        return cls(checkpoint["id"], revision, record.values, versions, deltas, number)
+
+    def unchanged(self, versions: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Value]:
+        """Return the values that a child with these channel versions takes over."""
+        return {
+            name: value
+            for name, value in self.values.items()
+            if name not in new and name in versions and versions[name] == self.versions.get(name)
+        }
 
 
 class Checkpoints:
@@ -169,51 +180,74 @@ class Checkpoints:
         """Make a checkpoint the head of its namespace, unless its writer is stale. Return its
         record, and how many checkpoints the namespace has had."""
         parent = Address.of(config)
-        address = parent._replace(id=checkpoint["id"])
+        address = Address(parent.thread, parent.namespace, checkpoint["id"])
+        with self._batcher.saving(self._group(address)):
+            return await self._put(config, parent, address, checkpoint, metadata, new_versions)
+
+    async def _put(
+        self,
+        config: Config,
+        parent: Address,
+        address: Address,
+        checkpoint: Any,
+        metadata: Any,
+        new_versions: Mapping[str, Any],
+    ) -> tuple[Record, int]:
         head_key = self.storage.key("head", *address[:2])
         metadata = get_checkpoint_metadata(config, metadata)
         versions = dict(checkpoint["channel_versions"])
         expected, known = parent.id, self._recent.get(address[:2])
+        if known is not None and known.id != parent.id:
+            known = None
+        may_batch = True
         while True:
-            compare = [
-                Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)
-            ]
-            old: dict[str, Value] = {}
-            unchanged: dict[str, Value] = {}
-            if known is not None and known.id == parent.id:
-                old = known.values
-                unchanged = {
-                    name: value
-                    for name, value in old.items()
-                    if name not in new_versions
-                    and name in versions
-                    and versions[name] == known.versions.get(name)
-                }
-                # The parent still exists, and so do its blobs.
-                parent_key = self.storage.key("checkpoint", *parent)
-                compare.append(Compare.mod_revision(parent_key, "=", known.revision))
+            old = {} if known is None else known.values
+            unchanged = {} if known is None else known.unchanged(versions, new_versions)
+            # How many checkpoints there are so far, if the conditions prove it.
+            count = (known.number or None) if known is not None else None if expected else 0
             offers: list[Offer] = []
             try:
-                record = await self._record(parent, checkpoint, metadata, old, unchanged, offers)
-                changes: list[Put | Txn] = [
-                    Put(head_key, address.id, prev_kv=True),
-                    Put(self.storage.key("checkpoint", *address), encode(record)),
-                    *(Txn((Compare.missing(one.change.key),), (one.change,)) for one in offers),
-                ]
-                result = await self.storage.commit(compare, changes, [Get(head_key)])
-                for offer, response in zip(offers, result.responses[2:], strict=False):
-                    offer.settle(is_saved=isinstance(response, TxnResult) and response.succeeded)
+                record = await self._record(
+                    parent, checkpoint, metadata, old, unchanged, offers if may_batch else None
+                )
+                result = await self.storage.commit(
+                    [
+                        *self._conditions(head_key, expected, parent, known),
+                        *(Compare.missing(offer.change.key) for offer in offers),
+                    ],
+                    [
+                        Put(head_key, address.id, prev_kv=count is None),
+                        Put(self.storage.key("checkpoint", *address), encode(record)),
+                        *(offer.change for offer in offers),
+                    ],
+                )
+                for offer in offers:
+                    offer.settle(is_saved=result.succeeded)
             finally:
                 for offer in offers:
                     offer.settle(is_saved=False)
-            head = result.responses[0]
-            if isinstance(head, PutResult):
-                self._recent[address[:2]] = Known.of(checkpoint, metadata, record, result.revision)
-                return record, 1 + (head.prev_kv.version if head.prev_kv else 0)
-            assert isinstance(head, RangeResult)
-            expected, known = head.kvs[0].value.decode() if head.kvs else "", None
+            if result.succeeded:
+                number = 1 + (_version_before(result) if count is None else count)
+                stored = Known.of(checkpoint, metadata, record, result.revision, number)
+                self._recent[address[:2]] = stored
+                return record, number
+            head = await self._kv.get(head_key)
+            expected, known, may_batch = head.value.decode() if head else "", None, False
             if not _may_follow(expected, config, checkpoint, metadata):
                 raise _conflict(address, is_deleted=not expected)
+
+    def _conditions(
+        self, head_key: str, expected: str, parent: Address, known: Known | None
+    ) -> list[Compare]:
+        """Return the conditions that the head is the expected one, and that a known parent still
+        exists, and with it its blobs."""
+        if known is not None and known.number:  # a head is moved before its checkpoint is deleted
+            return [Compare.mod_revision(head_key, "=", known.revision)]
+        is_head = Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)
+        if known is None:
+            return [is_head]
+        parent_key = self.storage.key("checkpoint", *parent)
+        return [is_head, Compare.mod_revision(parent_key, "=", known.revision)]
 
     async def _record(
         self,
@@ -222,7 +256,7 @@ class Checkpoints:
         metadata: Any,
         old: Mapping[str, Value],
         unchanged: Mapping[str, Value],
-        offers: list[Offer],
+        offers: list[Offer] | None,
     ) -> Record:
         """Pack a checkpoint, and add the writes that its transaction should save to `offers`."""
         body = dict(checkpoint)
@@ -231,7 +265,7 @@ class Checkpoints:
         dumps = self._serde.dumps_typed
         fresh = {name: dumps(value) for name, value in given.items() if name not in unchanged}
         parts = dumps(body), dumps(metadata)
-        if sum(len(data) for _, data in fresh.values()) <= _BATCHED_BYTES:
+        if offers is not None and sum(len(data) for _, data in fresh.values()) <= _BATCHED_BYTES:
             offers += self._batcher.take(self._group(parent))
         values = {
             name: unchanged.get(name)
@@ -383,6 +417,12 @@ class Checkpoints:
 def _entry_of(response: object) -> KeyValue | None:
     assert isinstance(response, RangeResult)
     return response.kvs[0] if response.kvs else None
+
+
+def _version_before(result: TxnResult) -> int:
+    put = result.responses[0]
+    assert isinstance(put, PutResult)
+    return put.prev_kv.version if put.prev_kv else 0
 
 
 def _conflict(address: Address, *, is_deleted: bool) -> ThreadConflictError:

@@ -30,7 +30,6 @@ from coord.client import (
     Fence,
     Get,
     Put,
-    Txn,
     TxnResult,
 )
 from coord.integrations.keys import path
@@ -38,6 +37,7 @@ from coord.integrations.keys import path
 INLINE_BYTES: Final = 4_096
 _COMPRESSED_SIZES: Final = range(512, 65_536)  # larger values become blobs either way
 _PATCHED_BYTES: Final = 256 * 1024  # the largest value, and the largest blob, that a patch is for
+_FAST_LEVEL: Final = 1  # not for patches: at this level, zstd indexes only the end of a dictionary
 BATCH_KEYS: Final = 100
 
 
@@ -122,9 +122,10 @@ class Storage:
         of `old`, so the commit must check that a key still refers to that."""
         form, data = serialized[0], bytes(serialized[1])
         self.packed_bytes += len(data)
-        short = (
-            min(data, zstandard.compress(data), key=len) if len(data) in _COMPRESSED_SIZES else data
-        )
+        short = data
+        has_outgrown = old is not None and old.blob and len(data) >= old.size
+        if len(data) in _COMPRESSED_SIZES and not has_outgrown:
+            short = min(data, zstandard.compress(data, _FAST_LEVEL), key=len)
         if len(short) <= INLINE_BYTES:
             return Value(form, len(data), short)
         if old and len(data) <= _PATCHED_BYTES and (base := self._bases.get(old.blob)):
@@ -156,7 +157,7 @@ class Storage:
     async def commit(
         self,
         compare: Sequence[Compare],
-        changes: Sequence[Put | Delete | Txn],
+        changes: Sequence[Put | Delete],
         failure: Sequence[Get] = (),
     ) -> TxnResult:
         """Run a transaction that refers to the values packed since the last one. It also fails if a

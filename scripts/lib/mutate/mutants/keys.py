@@ -13,15 +13,15 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "comparison-greater-inverted",
         "coord/core/kv/comparisons.py",
-        "return bool(actual > operand)",
-        "return bool(actual < operand)",
+        "GREATER: operator.gt",
+        "GREATER: operator.lt",
         _STORE,
     ),
     mutant(
         "missing-key-has-an-empty-value",
         "coord/core/kv/comparisons.py",
-        "compare.target is not CompareTarget.VALUE and _compare(",
-        "_compare(",
+        "compare.target is not CompareTarget.VALUE and relation(",
+        "relation(",
         _STORE,
     ),
     mutant(
