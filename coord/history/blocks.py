@@ -1,51 +1,110 @@
 """Blocks: tasks that were completed together, stored as one record.
 
 Most of a record's cost is for its row and its index entries, so a batch of small tasks shares them.
-The tasks of a block have consecutive revisions in one log entry, the same search terms, and no
-error. Its key is the first revision. Its head and its body are lists with an item for each task,
-which is None once that task has been erased."""
+The tasks of a block have consecutive revisions in one log entry, and differ only in their bodies
+and in the fields of a `Member`. Its key is the first revision. Its head is that of the first task
+and a list of all members, and its body is a list too. An erased task is None in both lists."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
 
-from coord.history.records import Head
+from coord.core.base.values import Value
+from coord.core.tasks.records import Lease, Task
+from coord.history.records import Head, LeaseEnd
 
 MAX_TASKS: Final = 64
-MAX_VALUE_BYTES: Final = 2_048  # of one task, so that a block is quick to read and to rewrite
+_MAX_VALUE_BYTES: Final = 2_048  # of one task, so that a block is quick to read and to rewrite
 REACH: Final = 512
 """A serial differs from the block's first one by less than this, which bounds a lookup."""
 
+Completion = tuple[Task, str, int, Value]
+"""A completed task, its worker, when its lease began in cluster time, and its payload."""
 
-class Block:
-    """A block that is being collected."""
-
-    __slots__ = ("bodies", "heads", "next_revision", "serials", "terms")
-
-    def __init__(self, terms: str, head: tuple[Any, ...], body: tuple[Any, ...]) -> None:
-        self.terms = terms
-        self.next_revision: int = head[0] + 1
-        self.serials: list[int] = [head[1]]
-        self.heads = [head]
-        self.bodies = [body]
-
-    def add(self, terms: str, head: tuple[Any, ...], body: tuple[Any, ...]) -> bool:
-        """Append a task. Return False if it cannot be part of this block."""
-        serials, serial = self.serials, head[1]
-        if head[0] != self.next_revision or terms != self.terms:
-            return False
-        if len(serials) == MAX_TASKS or not -REACH < serial - serials[0] < REACH:
-            return False
-        self.next_revision += 1
-        serials.append(serial)
-        self.heads.append(head)
-        self.bodies.append(body)
-        return True
+Member = tuple[int, int, int, int]
+"""A task's serial, the time of its submission, its fencing token, and the start of its lease."""
 
 
-def heads_in(stored: Sequence[Any]) -> list[Head]:
-    """Return the heads in the stored head of a record or a block, newest first."""
+class Block(NamedTuple):
+    """A block before it is packed."""
+
+    first: Head
+    members: list[Member]
+    bodies: list[tuple[Value, Value, str]]
+
+
+def is_plain(task: Task, lease: Lease) -> bool:
+    """Return whether a task that is about to complete has only what a block can store."""
+    payload, result = task.payload, task.result
+    return (
+        task.last_attempt is None
+        and task.flow is None
+        and task.spending is None
+        and not (task.journal_size or task.last_error or task.cause or lease.charges)
+        and type(payload) is bytes
+        and type(result) is bytes
+        and len(payload) + len(result) <= _MAX_VALUE_BYTES
+    )
+
+
+def blocks_of(completions: list[Completion], wall_ms: int, now_ms: int) -> Iterator[Block]:
+    """Divide the plain completions of one log entry into blocks."""
+    block, shared, next_revision, first_serial, room = None, None, 0, 0, 0
+    for task, worker, since_ms, payload in completions:
+        serial, started_ms = task.serial, wall_ms - now_ms + since_ms
+        common = (task.queue, task.type, task.labels, task.attempt, worker)
+        if not (
+            room
+            and task.mod_revision == next_revision
+            and common == shared
+            and -REACH < serial - first_serial < REACH
+        ):
+            if block is not None:
+                yield block
+            block = Block(_head_of(task, worker, started_ms), [], [])
+            shared, next_revision, first_serial, room = common, task.mod_revision, serial, MAX_TASKS
+            members, bodies = block.members, block.bodies
+        members.append((serial, task.submitted_wall_ms, task.token, started_ms))
+        bodies.append((payload, task.result, task.idempotency_key))
+        next_revision += 1
+        room -= 1
+    if block is not None:
+        yield block
+
+
+def _head_of(task: Task, worker: str, started_ms: int) -> Head:
+    ended_ms, attempt = task.finished_wall_ms, task.attempt
+    lease = (attempt, worker, task.token, started_ms, ended_ms, "completed", "", None)
+    return Head(
+        *(task.mod_revision, task.serial, *task.queue, lease, "completed", task.type, task.labels),
+        *("", task.submitted_wall_ms, ended_ms, attempt),
+    )
+
+
+def heads_in(stored: Sequence[Any], serial: int = 0) -> list[Head]:
+    """Return the heads in the stored head of a record or a block, newest first. With a `serial`,
+    return only that task of a block."""
     if isinstance(stored[0], int):
         return [Head(*stored)]
-    return [Head(*one) for one in reversed(stored) if one is not None]
+    first, members = Head(*stored[0]), stored[1]
+    return [
+        _member_head(first, index, member)
+        for index, member in reversed(list(enumerate(members)))
+        if member is not None and serial in (0, member[0])
+    ]
+
+
+def _member_head(first: Head, index: int, member: Member) -> Head:
+    serial, submitted_ms, token, started_ms = member
+    lease = LeaseEnd(*first.lease or ())._replace(token=token, started_ms=started_ms)
+    return first._replace(
+        revision=first.revision + index, serial=serial, submitted_ms=submitted_ms, lease=lease
+    )
+
+
+def without(head: Sequence[Any], body: Sequence[Any], index: int) -> tuple[Any, Any] | None:
+    """Return the stored head and body of a block without a task, or None if it was the last."""
+    members, bodies = list(head[1]), list(body)
+    members[index] = bodies[index] = None
+    return ((head[0], members), bodies) if any(members) else None

@@ -18,11 +18,11 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
 from coord.core.tasks.causes import Cause, error_text
 from coord.core.tasks.records import Lease, Task
-from coord.core.tasks.states import CANCELLED, COMPLETED, TaskState
+from coord.core.tasks.states import CANCELLED, TaskState
 from coord.core.workflows.state.records import TERMINAL, Workflow, WorkflowEvent
 from coord.core.workflows.state.tables import flow_tables
 from coord.history import workflows
-from coord.history.blocks import MAX_VALUE_BYTES, Block
+from coord.history.blocks import Completion, blocks_of, is_plain
 from coord.history.catalog import Gap, GapReason
 from coord.history.records import HELD, TASK, WORKFLOW, Row, sealed
 from coord.history.terms import label_terms, run_terms, term
@@ -58,7 +58,8 @@ class Capture:
         # The task, revision, error and `LeaseEnd` of the last lease, until the task's next state
         # is known.
         self._ended: tuple[Task, int, str, list[Any]] | None = None
-        self._block: Block | None = None  # until the end of the entry at most
+        self._completions: list[Completion] = []  # of plain tasks, in the current entry
+        self._completing: Task | None = None  # the last of them
         self._has_failed = False
         self.observe(state)
 
@@ -86,8 +87,18 @@ class Capture:
         self.rows, self.gaps, self.row_bytes = [], [], 0
         return taken
 
+    def task_completing(self, task: Task, lease: Lease) -> None:
+        """See `Recorder.task_completing`."""
+        links = self._tables.family.links
+        is_child = links.size and task.serial in links
+        if not is_child and is_plain(task, lease) and self._history.records(task.queue):
+            self._completing = task
+            self._completions.append((task, lease.worker, task.since_ms, task.payload))
+
     def lease_ended(self, task: Task, lease: Lease) -> None:
         """See `Recorder.lease_ended`."""
+        if task is self._completing:
+            return
         if self._ended is not None:
             self._guarded(self._add_lease)
         if self._history.records(task.queue):
@@ -104,6 +115,8 @@ class Capture:
 
     def task_finished(self, task: Task) -> None:
         """See `Recorder.task_finished`."""
+        if task is self._completing:
+            return
         ended = self._ended
         if ended is not None and ended[1] != task.mod_revision:
             self._guarded(self._add_lease)
@@ -115,8 +128,9 @@ class Capture:
         can change them after their end."""
         if self._ended is not None:
             self._guarded(self._add_lease)
-        if self._block is not None:
-            self._guarded(self._add_block)
+        if self._completions:
+            completions, self._completions, self._completing = self._completions, [], None
+            self._guarded(self._add_blocks, completions)
         flows = self._flows
         if flows.workflows.size and self._history.settings.enabled:
             for name in [event.subject for event in events if event.kind is _CHANGED]:
@@ -148,7 +162,7 @@ class Capture:
                 self._has_failed = True
             else:
                 return
-        self._ended = self._block = None
+        self._ended = None
         self._refs.clear()
         from_ms = to_ms = self._ctx.wall_ms
         if self.gaps and self.gaps[-1].reason == reason:
@@ -185,8 +199,7 @@ class Capture:
             task.finished_wall_ms,
             task.attempt,
         )
-        payload, result = task.payload, task.result
-        body: tuple[Any, ...] = (payload, result, task.idempotency_key)
+        body: tuple[Any, ...] = (task.payload, task.result, task.idempotency_key)
         terms = run_terms(namespace, queue, TASK, task.type, state)
         flow, has_links = task.flow, self._tables.family.links.size
         if task.labels or flow is not None or has_links:
@@ -199,30 +212,20 @@ class Capture:
         if task.journal_size or task.spending is not None or flow is not None:
             given = None if flow is None else workflows.input_of(self._state, task)
             body += (self._steps_of(serial), _spending_of(task), given)
-        elif (
-            task.state is COMPLETED
-            and not error
-            and task.last_attempt is None  # which may have had an error
-            and type(payload) is bytes
-            and type(result) is bytes
-            and len(payload) + len(result) <= MAX_VALUE_BYTES
-        ):
-            if self._block is None or not self._block.add(terms, head, body):
-                self._add_block()
-                self._block = Block(terms, head, body)
-            return
         self._add(head, terms, error, body)
 
-    def _add_block(self) -> None:
-        block, self._block = self._block, None
-        if block is None:
-            return
-        heads, serials = block.heads, block.serials
-        if len(heads) == 1:
-            self._add(heads[0], block.terms, "", block.bodies[0])
-        else:
-            key = heads[0][0], min(serials), self._ctx.wall_ms
-            self._add_row(key, block.terms, "", heads, block.bodies, serials)
+    def _add_blocks(self, completions: list[Completion]) -> None:
+        wall_ms = self._ctx.wall_ms
+        for first, members, bodies in blocks_of(completions, wall_ms, self._ctx.now_ms):
+            terms = run_terms(first.namespace, first.queue, TASK, first.type, first.state)
+            if first.labels:
+                terms = " ".join([terms, *label_terms(first.namespace, first.labels)])
+            if len(members) == 1:
+                self._add(first, terms, "", bodies[0])
+            else:
+                serials = [member[0] for member in members]
+                key = first.revision, min(serials), wall_ms
+                self._add_row(key, terms, "", (first, members), bodies, serials)
 
     def _add_workflow(self, workflow: Workflow) -> None:
         state, flows, namespace = self._state, self._flows, workflow.name[0]

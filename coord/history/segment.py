@@ -17,7 +17,7 @@ import msgpack
 
 from coord.core.history.state import Erasure
 from coord.core.tasks.records import serial_of
-from coord.history.blocks import REACH, heads_in
+from coord.history.blocks import REACH, heads_in, without
 from coord.history.records import HELD, DamagedError, Head, Row, sealed, unsealed
 from coord.history.terms import erasure_query, error_terms
 
@@ -173,10 +173,12 @@ class Segment:
 
     def _erase_from_block(self, first: int, index: int) -> None:
         query = "SELECT head, body FROM records WHERE revision = ?"
-        heads, bodies = (list(unsealed(_blob(one))) for one in self._row(query, first))
-        heads[index] = bodies[index] = None
-        given = sealed(msgpack.packb(heads)), sealed(msgpack.packb(bodies)), first
-        self._db.execute("UPDATE records SET head = ?, body = ? WHERE revision = ?", given)
+        head, body = (unsealed(_blob(one)) for one in self._row(query, first))
+        if (rest := without(head, body, index)) is None:
+            self._db.execute("DELETE FROM records WHERE revision = ?", (first,))
+        else:
+            given = *(sealed(msgpack.packb(one)) for one in rest), first
+            self._db.execute("UPDATE records SET head = ?, body = ? WHERE revision = ?", given)
 
     def seal(self) -> None:
         """Merge the index into one tree, which makes searches faster, and `sync`."""
@@ -261,10 +263,9 @@ class Segment:
             WHERE serial BETWEEN ? AND ? AND span > 0 AND serial + span >= ?
         """
         return [
-            (first, Head(*head))
+            (first, head)
             for first, heads in _numbered(self._one(query, serial - 2 * REACH, serial, serial))
-            for head in unsealed(heads)
-            if head is not None and head[1] == serial
+            for head in heads_in(unsealed(heads), serial)
         ]
 
     def body(self, revision: int) -> Any:

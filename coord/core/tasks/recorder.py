@@ -11,6 +11,10 @@ class Recorder(Protocol):
     """An observer of tasks. It is called in the middle of transitions, so it must neither change
     the state nor raise. The state is the same with and without one."""
 
+    def task_completing(self, task: Task, lease: Lease) -> None:
+        """A task has its result. `lease_ended` and `task_finished` follow."""
+        ...
+
     def lease_ended(self, task: Task, lease: Lease) -> None:
         """A task is about to leave the state CLAIMED."""
         ...

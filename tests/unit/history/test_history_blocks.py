@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from coord.client import Client, NotFoundError, TaskSpec
+from coord.history import capture
 from coord.history.blocks import MAX_TASKS, REACH
 from coord.history.segment import Segment
 from coord.testing import LocalCluster
@@ -68,6 +69,22 @@ async def test_each_task_has_its_own_input_and_result(client) -> None:
         found = await client.history.get(task_id)
         assert (found.input, found.result) == (b"in %d" % number, b"IN %d" % number)
         assert [(one.worker, one.outcome) for one in found.attempts] == [("w1", "completed")]
+
+
+async def test_a_task_reads_the_same_in_a_block_and_alone(monkeypatch) -> None:
+    async def recorded() -> list:
+        async with LocalCluster() as cluster:
+            client, tasks = cluster.client, []
+            for number, worker in enumerate(["w1", "w1", "w1", "w2", "w1"]):
+                await submit(client, 1, idempotency_key=f"key {number}", labels={"a": "b"})
+                await cluster.advance(1)
+                tasks += await client.tasks.claim(["q"], worker=worker, lease_ttl_ms=60_000)
+            await client.tasks.complete_many([(task, task.task_id.encode()) for task in tasks])
+            return [await client.history.get(task.task_id) for task in tasks]
+
+    in_blocks = await recorded()
+    monkeypatch.setattr(capture, "is_plain", lambda task, lease: False)
+    assert in_blocks == await recorded()
 
 
 async def test_filters_tell_the_tasks_of_a_batch_apart(client) -> None:

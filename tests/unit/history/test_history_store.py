@@ -19,7 +19,7 @@ from coord.core.tasks.commands.queues import SetQueue
 from coord.core.workflows.definitions.model import Argument
 from coord.core.workflows.queries.views import EventInfo, NodeInfo, NodeShape, WorkflowInfo
 from coord.core.workflows.state.records import Part
-from coord.history.records import HELD, Row, sealed
+from coord.history.records import HELD, Head, Row, sealed
 from coord.history.search import list_runs
 from coord.history.store import Batch, Store
 from coord.history.terms import Filter, run_terms
@@ -75,6 +75,22 @@ def test_a_replayed_log_neither_repeats_nor_restores_runs(store: Store, tmp_path
     write(store, row(401), allowed_bytes=0)  # with the budget of an earlier time
     write(store, row(402), row(403), row(404))
     assert (listed(store), gaps(store)) == ([403, 404], [])
+
+
+def test_nothing_of_a_block_outlasts_the_erasure_of_its_tasks(store: Store, tmp_path: Path) -> None:
+    lease = (1, "worker", 1, 0, 0, "completed", "", None)
+    first = Head(402, 402, "", "q", lease, "completed", labels=(("user", "ada lovelace"),))
+    head, body = (first, [(402, 0, 1, 0), (403, 0, 2, 0)]), [(b"one!", b"", ""), (b"two!", b"", "")]
+    packed = sealed(msgpack.packb(head)), sealed(msgpack.packb(body))
+    write(store, (*row(402)[:5], *packed, b"", (402, 403)))
+
+    def erase(revision: int, task_id: str) -> list[bool]:
+        write(store, erasures=[(revision, Erasure("", task_id))])
+        files = b"".join(path.read_bytes() for path in tmp_path.iterdir())
+        return [text in files for text in (b"one!", b"two!", b"ada lovelace")]
+
+    assert erase(404, "t402") == [False, True, True]
+    assert erase(405, "t403") == [False, False, False]
 
 
 @pytest.mark.slow

@@ -195,6 +195,8 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     if task.cache_key:
         keep_result(ctx, tables, task, item.commit)
     lease.result, lease.charges = Result.SUCCESS, item.charges
+    if tables.recorder is not None:
+        tables.recorder.task_completing(task, lease)
     finish(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
     return _done(task)
 

@@ -28,7 +28,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "block-mixes-search-terms",
         "coord/history/blocks.py",
-        " or terms != self.terms",
+        "and common == shared",
         "",
         _BLOCKS,
     ),
