@@ -94,6 +94,19 @@ def test_an_extra_resolves_next_to_the_latest_release(extra: str, framework: str
     assert latest in resolved(pinned, project, "--extra", extra)
 
 
+@pytest.mark.parametrize(
+    ("names", "joined"),
+    [
+        ((), ""),
+        (("", "a:b@c-1.~_"), "/a:b@c-1.~_/"),
+        (("a/b",), "a%2Fb/"),
+        (("é %",), "%C3%A9%20%25/"),
+    ],
+)
+def test_a_path_quotes_only_what_it_must(names: tuple[str, ...], joined: str) -> None:
+    assert path(*names) == joined
+
+
 def test_any_names_survive_a_path() -> None:
     names = ["", "a/b", "%2F", "ü\0", "\ud800", "node:1|sub"]
     assert names_in(f"p/{path(*names)}".encode(), "p/") == names

@@ -7,6 +7,7 @@ import contextlib
 from collections import deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -32,11 +33,13 @@ WRITE_BLOB = ClientMethod(
     alone=True,
     compressible=("", "data"),
 )
+_WRITE_SMALL = replace(WRITE_BLOB, alone=False)
 READ_BLOB = ClientMethod(_SERVICE + "Read", pb.ReadBlobRequest, pb.ReadBlobResponse, alone=True)
 LIST_BLOBS = ClientMethod(_SERVICE + "List", pb.ListBlobsRequest, pb.ListBlobsResponse, alone=True)
 DELETE_BLOB = ClientMethod(_SERVICE + "Delete", pb.DeleteBlobRequest, pb.DeleteBlobResponse)
 
 _READ_AHEAD: Final = 4  # chunks
+_SMALL_BYTES: Final = 65_536  # a request of this size holds up no other on the shared stream
 _ABANDON_MS: Final = 1_000
 
 
@@ -86,8 +89,9 @@ async def upload(
 async def _write(
     core: ClientContext, fields: dict[str, Any], timeout_ms: int | None, is_visible: bool
 ) -> pb.WriteBlobResponse:
+    method = _WRITE_SMALL if len(fields["data"]) <= _SMALL_BYTES else WRITE_BLOB
     try:
-        return await core.write(WRITE_BLOB, partial(_write_request, fields), timeout_ms)
+        return await core.write(method, partial(_write_request, fields), timeout_ms)
     except IndefiniteError as error:
         if is_visible or isinstance(error, InternalError):
             raise

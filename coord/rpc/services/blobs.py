@@ -34,7 +34,7 @@ _CURSOR: Final = re.compile(r"([0-9]{1,20})/(.*)")
 # here in order of arrival, and concurrent uploads take turns.
 _CHUNKS_IN_FLIGHT: Final = 1
 _MAX_WAITING_CHUNKS: Final = 64
-_UNPACED_BYTES: Final = 16_384
+_UNPACED_BYTES: Final = 65_536
 
 
 def _of(kind: Any, spans: Spans) -> Spans:

@@ -110,9 +110,31 @@ async def test_a_step_is_one_request(
         method = getattr(kv, name)
         monkeypatch.setattr(kv, name, lambda *a, m=method, **k: requests.append(m) or m(*a, **k))
     await chain(saver, *[says("a")] * 12).ainvoke({"log": []}, THREAD, durability="sync")
-    assert len(requests) <= 12 + 4  # a read, the input, and the step that applies it with its write
+    assert len(requests) == 12 + 3  # a read, the input, and the step that applies it
     writes = [one.pending_writes async for one in saver.alist(THREAD)]
     assert [bool(one) for one in writes] == [False] + [True] * 13
+
+
+async def test_a_checkpoint_does_not_replace_the_earlier_writes_of_a_task(
+    cluster: LocalCluster,
+) -> None:
+    saver = CoordSaver(cluster.client)
+
+    async def ask(state: Log) -> Log:
+        return {"log": [interrupt("question")]}
+
+    graph = chain(saver, ask)
+    await graph.ainvoke({"log": []}, THREAD, durability="sync")
+    asked = (await graph.aget_state(THREAD)).config
+    first = await saver.aget_tuple(asked)
+    task_id, checkpoint = first.pending_writes[0][0], {**first.checkpoint, "id": "next"}
+    await asyncio.gather(
+        saver.aput_writes(asked, [("log", ["answer"])], task_id),
+        saver.aput(asked, checkpoint, first.metadata, {}),
+    )
+    writes = (await saver.aget_tuple(asked)).pending_writes
+    assert sorted(channel for _, channel, _ in writes) == ["__interrupt__", "log"]
+    assert (await saver.aget_tuple(THREAD)).checkpoint["id"] == "next"
 
 
 async def test_a_running_graph_leaves_nothing_in_a_deleted_thread(cluster: LocalCluster) -> None:
