@@ -280,7 +280,8 @@ class _Stream:
     async def _squeeze(self, seconds: float) -> None:
         """Wait for this time, or until the link's condition changes."""
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._link.changed.wait(), seconds)
+            async with asyncio.timeout(seconds):
+                await self._link.changed.wait()
 
 
 async def _first_end(*parts: Coroutine[Any, Any, None]) -> None:

@@ -45,7 +45,8 @@ class Surroundings:
         """Sleep, but not beyond the end of the run."""
         if seconds > 0:
             try:
-                await asyncio.wait_for(self.stopping.wait(), seconds)
+                async with asyncio.timeout(seconds):
+                    await self.stopping.wait()
             except TimeoutError:
                 return
 

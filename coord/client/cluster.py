@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
 from coord.client.cluster_types import (
     BackupStatus,
@@ -113,8 +113,8 @@ class Cluster:
     async def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
         """Return the status reported by the node at `address`. The call is not retried."""
         timeout_s = self._core.deadline(timeout_ms).remaining_s
-        connection = self._core.caller.discovery.connection(address)
-        reply = await connection.call(NODE_STATUS, pb.NodeStatusRequest(), timeout_s)
+        async with self._new_connection(address) as connection:
+            reply = await connection.call(NODE_STATUS, pb.NodeStatusRequest(), timeout_s)
         return NodeStatus(
             cluster_id=reply.cluster_id,
             member=_member(reply.member),
@@ -289,17 +289,23 @@ class Cluster:
                     raise
             await asyncio.sleep(TRY_AGAIN_S)
 
+    @contextlib.asynccontextmanager
+    async def _new_connection(self, address: str) -> AsyncIterator[Connection]:
+        """The usual channel fails calls until its next reconnect, even if the node is back."""
+        connection = Connection(address, access=self._core.caller.discovery.access)
+        try:
+            yield connection
+        finally:
+            await connection.close()
+
     async def _digest(self, member: MemberStatus, index: int, timeout_s: float) -> NodeDigest:
         wait_ms = min(DIGEST_WAIT_MS, int(timeout_s * 900))
         request = pb.NodeDigestRequest(min_applied_index=index, wait_ms=wait_ms)
-        # The usual channel fails calls until its next reconnect, even if the node is back.
-        connection = Connection(member.address, access=self._core.caller.discovery.access)
         try:
-            reply = await connection.call(NODE_DIGEST, request, timeout_s)
+            async with self._new_connection(member.address) as connection:
+                reply = await connection.call(NODE_DIGEST, request, timeout_s)
         except CoordError as error:
             return NodeDigest(member.id, member.address, 0, 0, "", error)
-        finally:
-            await connection.close()
         return NodeDigest(
             reply.node_id, member.address, reply.applied_index, reply.revision, reply.digest
         )

@@ -300,7 +300,8 @@ class _DevCluster:
         wait_s = _RESTART_AFTER_S[min(failed_starts, len(_RESTART_AFTER_S) - 1)]
         self._print(f"coord dev: {node_id} {how}; restarting it in {wait_s:g} s")
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._stopping.wait(), wait_s)
+            async with asyncio.timeout(wait_s):
+                await self._stopping.wait()
         return not self._stopping.is_set()
 
     async def _start(self, node_id: str) -> Process:

@@ -91,7 +91,8 @@ class MachineInspector:
             # A daemon thread, because a hanging disk must not keep the process from exiting.
             Thread(target=self._run, args=(probe,), name="coord-disk-probe", daemon=True).start()
         try:
-            return await asyncio.wait_for(asyncio.wrap_future(probe), PROBE_TIMEOUT_S)
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                return await asyncio.wrap_future(probe)
         except TimeoutError:
             return pb.DiskDiagnosis(error=f"no response within {PROBE_TIMEOUT_S:g} s")
 

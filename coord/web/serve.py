@@ -68,7 +68,8 @@ async def serve(
         on_ready()
         while not stop.is_set():
             with suppress(TimeoutError):
-                await asyncio.wait_for(stop.wait(), _REFRESH_S)
+                async with asyncio.timeout(_REFRESH_S):
+                    await stop.wait()
             trust.refresh()
             if certificate is not None:
                 certificate.refresh()

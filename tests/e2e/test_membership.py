@@ -221,4 +221,7 @@ async def test_a_node_gives_its_digest_as_soon_as_it_has_restarted(cluster: Loca
         while not (await asyncio.wait([starting], timeout=0.05))[0]:
             await client.cluster.digests()
         await starting
-        assert [one.error for one in await client.cluster.digests()] == [None] * 3
+        digests = await client.cluster.digests()
+        assert [one.error for one in digests] == [None] * 3
+        (address,) = [one.address for one in digests if one.node_id == node]
+        assert (await client.cluster.node_status(address)).member.id == node

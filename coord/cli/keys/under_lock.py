@@ -83,7 +83,8 @@ class _Lease:
         while not self._grant.lost.is_set():
             self.tell()
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._grant.lost.wait(), pause_s)
+                async with asyncio.timeout(pause_s):
+                    await self._grant.lost.wait()
         self.tell()
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.replication.raft.snapshots.exchange import BACKLOG_ENTRIES, FEWEST_ENTRIES
+from coord.replication.raft.snapshots.exchange import CATCHING_UP_ENTRIES, FEWEST_ENTRIES
 from tests.support.replica_world import ReplicaWorld
 
 
@@ -64,7 +64,7 @@ def test_a_node_catches_up_before_it_takes_an_early_snapshot() -> None:
     taker = world.replica.snapshots._taker
     taker.bytes_taken = 1 << 30
     world.grow(FEWEST_ENTRIES + 100)
-    for _ in range(BACKLOG_ENTRIES + 1):
+    for _ in range(CATCHING_UP_ENTRIES + 1):
         world.replica.propose(b"x")
     taker.bytes_taken = 0  # as after a restart
     world.tick()

@@ -27,7 +27,8 @@ class LostSignal:
 
         async def waiting() -> bool:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._event.wait(), timeout_s)
+                async with asyncio.timeout(timeout_s):
+                    await self._event.wait()
             return self._event.is_set()
 
         return self._loop.run(waiting())

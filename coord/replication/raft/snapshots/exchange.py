@@ -26,7 +26,7 @@ from coord.wal import DiskFullError, SnapshotMeta, SnapshotRejectedError, Snapsh
 
 FEWEST_ENTRIES = 10_000  # between two snapshots, however small the state
 REPLAY_COST = 4  # applying a byte of the log takes at least as long as writing this many of state
-BACKLOG_ENTRIES = 1_000  # with more to apply, a node is catching up
+CATCHING_UP_ENTRIES = 1_000  # with more to apply, a node is catching up
 RETRY_S = 1.0  # after the first failed attempt; doubled after each further one
 MAX_RETRY_S = 300.0
 MAX_FULL_RETRY_S = 30.0  # after a full disk: room can appear at any time
@@ -126,7 +126,10 @@ class SnapshotExchange:
         A node that replays a long log is of little use, and slow to lead. While it does, a snapshot
         would only delay it, and be outdated when it has caught up."""
         fewest = max(FEWEST_ENTRIES, self._settings.snapshot_entries // 10)
-        if entries < fewest or self._log.last_index - self._engine.applied_index > BACKLOG_ENTRIES:
+        if (
+            entries < fewest
+            or self._log.last_index - self._engine.applied_index > CATCHING_UP_ENTRIES
+        ):
             return False
         return grown_bytes * REPLAY_COST >= self._taker.bytes_taken
 
