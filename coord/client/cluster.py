@@ -291,7 +291,8 @@ class Cluster:
 
     @contextlib.asynccontextmanager
     async def _new_connection(self, address: str) -> AsyncIterator[Connection]:
-        """The usual channel fails calls until its next reconnect, even if the node is back."""
+        """Open a temporary connection. The usual one fails calls until its next reconnect, even if
+        the node is back."""
         connection = Connection(address, access=self._core.caller.discovery.access)
         try:
             yield connection

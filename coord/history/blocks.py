@@ -2,8 +2,8 @@
 
 Most of a record's cost is for its row and its index entries, so a batch of small tasks shares them.
 The tasks of a block have consecutive revisions in one log entry, and differ only in their bodies
-and in the fields of a `Member`. Its key is the first revision. Its head is that of the first task
-and a list of all members, and its body is a list too. An erased task is None in both lists."""
+and in the fields of a `Member`. Its key is the first revision. Its head has the shared fields
+and a list of the members, and its body is a list too. An erased task is None in both lists."""
 
 from __future__ import annotations
 
@@ -32,6 +32,11 @@ class Block(NamedTuple):
     first: Head
     members: list[Member]
     bodies: list[tuple[Value, Value, str]]
+
+    def stored_head(self) -> tuple[Head, list[Member]]:
+        """Return the head to store. Its shared part says nothing about one task, which may be
+        erased."""
+        return _member_head(self.first, 0, (0, 0, 0, 0)), self.members
 
 
 def is_plain(task: Task, lease: Lease) -> bool:

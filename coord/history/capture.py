@@ -216,7 +216,8 @@ class Capture:
 
     def _add_blocks(self, completions: list[Completion]) -> None:
         wall_ms = self._ctx.wall_ms
-        for first, members, bodies in blocks_of(completions, wall_ms, self._ctx.now_ms):
+        for block in blocks_of(completions, wall_ms, self._ctx.now_ms):
+            first, members, bodies = block
             terms = run_terms(first.namespace, first.queue, TASK, first.type, first.state)
             if first.labels:
                 terms = " ".join([terms, *label_terms(first.namespace, first.labels)])
@@ -225,7 +226,7 @@ class Capture:
             else:
                 serials = [member[0] for member in members]
                 key = first.revision, min(serials), wall_ms
-                self._add_row(key, terms, "", (first, members), bodies, serials)
+                self._add_row(key, terms, "", block.stored_head(), bodies, serials)
 
     def _add_workflow(self, workflow: Workflow) -> None:
         state, flows, namespace = self._state, self._flows, workflow.name[0]

@@ -125,7 +125,7 @@ class WorkflowBody(NamedTuple):
 Row = tuple[int, int, int, str, str, bytes, bytes | None, bytes, Sequence[int]]
 """A record on its way to the store: its revision, serial, time, search terms and error, its sealed
 head and body, its `HELD` values, and the serials of its runs. A lease alone has neither a body nor
-a run. A block (see `coord.history.blocks`) has several runs, and the lowest of their serials."""
+a run. A block (see `coord.history.blocks`) has several runs, and its serial is their lowest."""
 
 
 def sealed(packed: bytes) -> bytes:

@@ -39,7 +39,7 @@ LIST_BLOBS = ClientMethod(_SERVICE + "List", pb.ListBlobsRequest, pb.ListBlobsRe
 DELETE_BLOB = ClientMethod(_SERVICE + "Delete", pb.DeleteBlobRequest, pb.DeleteBlobResponse)
 
 _READ_AHEAD: Final = 4  # chunks
-_SMALL_BYTES: Final = 65_536  # a request of this size holds up no other on the shared stream
+_SMALL_BYTES: Final = 65_536  # of data that is sent on the shared stream, like any other write
 _ABANDON_MS: Final = 1_000
 
 

@@ -37,8 +37,8 @@ class Batcher:
 
     @contextmanager
     def saving(self, group: Hashable) -> Iterator[None]:
-        """Delay the offers of a group while its own checkpoint is saved. Nothing reads them before
-        that, and the next checkpoint follows it at once."""
+        """Delay the writes that follow a checkpoint until it is saved, so that the next checkpoint
+        can include them."""
         self._saving[group] = ended = asyncio.Event()
         try:
             yield

@@ -30,7 +30,7 @@ _HEAD_SEEN: Final = "__coord_head"
 # In the config of a subgraph whose parent branches off an earlier checkpoint.
 _REPLAYING: Final = "__pregel_replay_state"
 _READ_TRIES: Final = 5
-# A task's writes do not wait for the upload of a larger checkpoint.
+# A task's writes do not wait for the upload of the next checkpoint if it is larger than this.
 _BATCHED_BYTES: Final = 256 * 1024
 
 Config = Mapping[str, Any]
@@ -231,8 +231,11 @@ class Checkpoints:
                 stored = Known.of(checkpoint, metadata, record, result.revision, number)
                 self._recent[address[:2]] = stored
                 return record, number
+            may_batch = False
+            if offers:  # a task may have earlier writes
+                continue
             head = await self._kv.get(head_key)
-            expected, known, may_batch = head.value.decode() if head else "", None, False
+            expected, known = head.value.decode() if head else "", None
             if not _may_follow(expected, config, checkpoint, metadata):
                 raise _conflict(address, is_deleted=not expected)
 
@@ -241,7 +244,8 @@ class Checkpoints:
     ) -> list[Compare]:
         """Return the conditions that the head is the expected one, and that a known parent still
         exists, and with it its blobs."""
-        if known is not None and known.number:  # a head is moved before its checkpoint is deleted
+        has_blobs = known is not None and any(value.blob for value in known.values.values())
+        if known is not None and known.number and not has_blobs:  # one comparison is enough
             return [Compare.mod_revision(head_key, "=", known.revision)]
         is_head = Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)
         if known is None:

@@ -11,8 +11,15 @@ from coord.codec.blobs import BlobKind
 from coord.core.base.access import ALL_NAMES, Need, Needs, Span, Spans, Thing, Verb, beginning_with
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
+from coord.core.base.values import size_of
 from coord.core.blobs import queries
-from coord.core.blobs.commands import owning_key, owning_queue, owning_workflow, validate_address
+from coord.core.blobs.commands import (
+    WriteBlob,
+    owning_key,
+    owning_queue,
+    owning_workflow,
+    validate_address,
+)
 from coord.core.blobs.errors import blob_changed
 from coord.core.state import State
 from coord.core.tasks.queries import check_held
@@ -99,16 +106,18 @@ class BlobService:
     async def write(self, call: Call) -> bytes:
         """Log a chunk when it is its turn."""
         backend = self._backend
-        if len(call.raw) <= _UNPACED_BYTES:
-            return await backend.write(_KIND, call)
         command, request_id = backend.decode(_KIND, call)
-        if not backend.is_repeat(request_id):
-            backend.authorize(call, command)
-        await self._take_turn(call)
+        assert isinstance(command, WriteBlob)
+        is_paced = size_of(command.data) > _UNPACED_BYTES
+        if is_paced:
+            if not backend.is_repeat(request_id):
+                backend.authorize(call, command)
+            await self._take_turn(call)
         try:
             reply = accepted(await backend.submit(_KIND, call, command, request_id))
         finally:
-            self._turn.release()
+            if is_paced:
+                self._turn.release()
         return backend.respond(call, _KIND, command, reply)
 
     async def _take_turn(self, call: Call) -> None:

@@ -241,6 +241,37 @@ async def test_an_unchanged_value_is_stored_once(cluster: LocalCluster) -> None:
     assert await cluster.client.blobs.list() == before
 
 
+async def test_a_retried_node_does_not_upload_unchanged_values(cluster: LocalCluster) -> None:
+    outcomes = [{"log": ["done"]}, None]
+
+    async def flaky(state: Log) -> Log:
+        if (outcome := outcomes.pop()) is None:
+            raise RuntimeError("first attempt")
+        return outcome
+
+    graph = chain(CoordSaver(cluster.client), flaky)
+    with pytest.raises(RuntimeError, match="first attempt"):
+        await graph.ainvoke({"document": random.Random(0).randbytes(100_000)}, THREAD)
+    before = await cluster.client.blobs.list()
+    assert (await graph.ainvoke(None, THREAD, durability="sync"))["log"] == ["done"]
+    assert await cluster.client.blobs.list() == before
+
+
+async def test_a_checkpoint_does_not_inherit_a_deleted_blob(cluster: LocalCluster) -> None:
+    """A thread that is too large for one request is deleted in parts, so its head may be newer."""
+    client, document = cluster.client, random.Random(0).randbytes(100_000)
+
+    async def delete(state: Log) -> Log:
+        await client.kv.delete_prefix("langgraph/checkpoint/")
+        for blob in await client.blobs.list():
+            await client.blobs.delete(blob.name)
+        return {"log": ["deleted"]}
+
+    graph = chain(CoordSaver(client), delete)
+    await graph.ainvoke({"document": document}, THREAD, durability="sync")
+    assert (await graph.aget_state(THREAD)).values["document"] == document
+
+
 async def test_a_growing_list_is_rarely_uploaded(cluster: LocalCluster) -> None:
     client, source = cluster.client, random.Random(0)
     first, *rest = texts = [source.randbytes(size).hex() for size in [50_000, *[800] * 8]]

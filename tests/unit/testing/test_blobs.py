@@ -26,6 +26,7 @@ from coord.core.batch import Batch
 from coord.core.blobs.commands import WriteBlob
 from coord.core.machine import Machine
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
+from coord.rpc.services.context import Backend
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 from tests.support.pages import Shell
@@ -44,6 +45,29 @@ async def write(cluster: LocalCluster, **fields: Any) -> Any:
 async def pieces() -> AsyncIterator[bytes]:
     for piece in DATA[:3], b"", DATA[3:]:
         yield piece
+
+
+@pytest.mark.parametrize(
+    ("data", "most"),
+    [(DATA[:65_536], 4), (DATA[:65_537], 1), (bytes(200_000), 1)],
+    ids=["small", "large", "compressible"],
+)
+async def test_only_large_chunks_take_turns(monkeypatch, data: bytes, most: int) -> None:
+    submit, running, counts = Backend.submit, [], []
+
+    async def slowly(backend: Backend, kind: Any, call: Any, command: Any, *rest: Any) -> Any:
+        if not isinstance(command, WriteBlob):
+            return await submit(backend, kind, call, command, *rest)
+        running.append(command)
+        counts.append(len(running))
+        await asyncio.sleep(0.1)
+        running.pop()
+        return await submit(backend, kind, call, command, *rest)
+
+    monkeypatch.setattr(Backend, "submit", slowly)
+    async with LocalCluster() as cluster:
+        await asyncio.gather(*[cluster.client.blobs.put(name, data) for name in "abcd"])
+    assert max(counts) == most
 
 
 async def test_every_source_and_size_reads_back(tmp_path: Path) -> None:
