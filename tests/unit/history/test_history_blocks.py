@@ -57,6 +57,7 @@ async def test_pages_may_end_inside_a_block(client, limit: int) -> None:
     found = list(page.runs)
     while page.next_before:
         assert len(page.runs) == limit
+        assert len(found) < len(completed)
         page = await client.history.list(limit=limit, before=page.next_before)
         found += page.runs
     assert [run.id for run in found] == completed[::-1]
