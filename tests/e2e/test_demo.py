@@ -36,6 +36,7 @@ def left_behind(tmp_path: Path) -> list[str]:
     [(SMALL, 40), pytest.param([], 400, marks=pytest.mark.long)],
     ids=["small", "whole"],
 )
+@pytest.mark.slow
 def test_the_demo_survives_the_loss_of_its_leader(
     tmp_path: Path, options: list[str], least_tasks: int
 ) -> None:

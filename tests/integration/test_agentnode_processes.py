@@ -191,6 +191,7 @@ async def test_second_sigterm_ends_a_stubborn_handler_at_once(
     assert (await client.tasks.get(task.task_id)).state is TaskState.READY
 
 
+@pytest.mark.slow
 async def test_killed_agent_loses_its_task_to_another_and_one_commit_remains(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:

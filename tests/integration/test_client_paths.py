@@ -97,10 +97,8 @@ async def prepare(cluster: Cluster) -> Cluster:
         return Cluster(cluster.nodes, task_id, await client.open_session())
 
 
-@pytest.mark.parametrize(
-    "blocking",
-    [pytest.param(False, id="async"), pytest.param(True, id="sync", marks=pytest.mark.slow)],
-)
+@pytest.mark.parametrize("blocking", [False, True], ids=["async", "sync"])
+@pytest.mark.slow
 async def test_every_method_through_every_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocking: bool
 ) -> None:

@@ -41,6 +41,7 @@ def test_small_programs_interrupted_at_every_point(program, seed):
     asyncio.run(everywhere(program, seed))
 
 
+@pytest.mark.slow
 def test_programs_interrupted_at_random_points():
     asyncio.run(at_random([*range(20), *FAILED_ONCE]))
 

@@ -79,6 +79,7 @@ SCRIPTS = [roll, roll_unsynced, drop, drop_after_cut, reset_ahead, reset_twice, 
 
 @pytest.mark.parametrize("kill_only", [False, True], ids=["power", "kill"])
 @pytest.mark.parametrize("script", SCRIPTS)
+@pytest.mark.slow
 def test_a_crash_at_every_change(script: Callable[[CheckedWal], None], kill_only: bool) -> None:
     point = 0
     finished = False
