@@ -54,6 +54,7 @@ HARMLESS = {
         "coord.client.sync:Client: the default of endpoints was '127.0.0.1:7400', is None",
     },
     "0.2.0": set(),
+    "0.3.0": set(),
 }
 
 
