@@ -64,5 +64,5 @@ from __future__ import annotations
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 8
+HIGHEST_LEVEL: Final = 9
 """The highest level that this build supports."""
