@@ -70,10 +70,12 @@ class Stopped:
 @dataclass(frozen=True, slots=True)
 class Unhandled:
     """A task that this worker cannot handle, although another one may. It has no handler for it,
-    the payload does not fit the code whose fingerprint is `rejected_by`, or the cluster is full."""
+    the payload does not fit the code whose fingerprint is `rejected_by`, or the cluster is full.
+    `changed` means that this code or its configuration contradicts what the run has recorded."""
 
     reason: str
     rejected_by: str = ""
+    changed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

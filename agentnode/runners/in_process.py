@@ -106,7 +106,7 @@ class RegistryRunner:
         run = _run_coroutine if handler.is_async else _run_in_thread
         outcome = await run(handler, held, services)
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL:
-            return Unhandled(outcome.reason, _fingerprint(self._registry))
+            return Unhandled(outcome.reason, _fingerprint(self._registry), outcome.changed)
         return outcome
 
 

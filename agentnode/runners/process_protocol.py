@@ -131,8 +131,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
             }
         case Failed(error, retryable, retry_after_ms, fault, overloaded):
             return {"failed": [error, retryable, retry_after_ms, fault, overloaded]}
-        case Unhandled(reason, rejected_by):
-            return {"unhandled": [reason, rejected_by]}
+        case Unhandled(reason, rejected_by, changed):
+            return {"unhandled": [reason, rejected_by, changed]}
         case Suspended(waits_for):
             return {"suspended": waits_for}
         case Restarted(state, form):

@@ -19,6 +19,12 @@ UNOBSERVED_KEY: Final = f"signal not observed{HINT_MARK}unobserved;"
 """Followed by `TOKEN;NUMBER`, this key says that the handler has not seen the signal in that entry.
 A restart under the same fencing token makes the signal unread again."""
 
+PARKED_KEY: Final = f"parked{HINT_MARK}parked;"
+"""Followed by a fencing token, this key holds a worker's note on why it cannot continue the run."""
+
+RESOLVED_KEY: Final = f"resolved{HINT_MARK}resolved;"
+"""Followed by the number of such a note, this key holds an operator's "keep" or "rerun"."""
+
 JOURNAL_FORMAT: Final = 3
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 
@@ -72,6 +78,11 @@ class JournalEntry(NamedTuple):
     def stored_key(self) -> str:
         """The key as stored, including the hint if there is one."""
         return f"{self.key}{HINT_MARK}{self.hint}" if self.hint else self.key
+
+
+def is_discarded(entry: JournalEntry) -> bool:
+    """Return whether an operator has discarded the entry, so that a replay must ignore it."""
+    return entry.hint.startswith("discarded;")
 
 
 def split_key(stored_key: str) -> tuple[str, str]:
