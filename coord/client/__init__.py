@@ -71,6 +71,7 @@ from coord.client.journal_types import (
     JournalResult,
     JournalState,
     JournalWrite,
+    RunChange,
 )
 from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
 from coord.client.keys.watch import Watch, WatchEvent
@@ -323,6 +324,7 @@ __all__ = [
     "Rule",
     "Run",
     "RunAttempt",
+    "RunChange",
     "RunDetails",
     "RunPage",
     "Schedule",

@@ -25,6 +25,9 @@ PARKED_KEY: Final = f"parked{HINT_MARK}parked;"
 RESOLVED_KEY: Final = f"resolved{HINT_MARK}resolved;"
 """Followed by the number of such a note, this key holds an operator's "keep" or "rerun"."""
 
+CHANGED_REASON: Final = "the replay differs from the journal: "
+"""Begins the reason with which a worker parks such a run: see `coord.v1.ReleaseItem`."""
+
 JOURNAL_FORMAT: Final = 3
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 
@@ -82,7 +85,7 @@ class JournalEntry(NamedTuple):
 
 def is_discarded(entry: JournalEntry) -> bool:
     """Return whether an operator has discarded the entry, so that a replay must ignore it."""
-    return entry.hint.startswith("discarded;")
+    return entry.detail.startswith('{"discarded":')
 
 
 def split_key(stored_key: str) -> tuple[str, str]:
@@ -137,6 +140,28 @@ class Handover(NamedTuple):
     open_effects: tuple[JournalEntry, ...]
     wait_key: str = ""
     wait_deadline_ms: int = 0
+
+
+class RunChange(NamedTuple):
+    """Why a run is parked after a change of its code, and what `Tasks.resolve` does with it. `note`
+    is the number of the journal entry that describes the change. Entries come without outcomes.
+
+    With `keep`, each new call in `pairs` gets the outcome of its entry, and the steps in `later` go
+    to further changed calls of the same functions, in order.
+
+    With `rerun`, the steps and waits in `discards` run again, and unread `signals` of these names
+    are discarded. `passes` are the effects, messages and children after the change: they are not
+    undone, and a call whose arguments now differ can happen a second time.
+    """
+
+    task_id: str
+    note: int
+    reason: str
+    pairs: tuple[tuple[str, JournalEntry], ...]
+    later: tuple[JournalEntry, ...]
+    discards: tuple[JournalEntry, ...]
+    signals: tuple[str, ...]
+    passes: tuple[JournalEntry, ...]
 
 
 def summary_of(failure: Mapping[str, Any]) -> str:

@@ -161,6 +161,28 @@ class ForkTaskResponse(_message.Message):
     existed: bool
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
 
+class ResolveTaskRequest(_message.Message):
+    __slots__ = ("header", "task_id", "note", "rerun", "discard", "signals")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    RERUN_FIELD_NUMBER: _ClassVar[int]
+    DISCARD_FIELD_NUMBER: _ClassVar[int]
+    SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    note: int
+    rerun: bool
+    discard: _containers.RepeatedScalarFieldContainer[int]
+    signals: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: bool = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ResolveTaskResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
 class Handover(_message.Message):
     __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms")
     WORKER_FIELD_NUMBER: _ClassVar[int]

@@ -50,6 +50,11 @@ class JournalStub(object):
                 request_serializer=coord_dot_v1_dot_journal__pb2.ForkTaskRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_journal__pb2.ForkTaskResponse.FromString,
                 _registered_method=True)
+        self.Resolve = channel.unary_unary(
+                '/coord.v1.Journal/Resolve',
+                request_serializer=coord_dot_v1_dot_journal__pb2.ResolveTaskRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_journal__pb2.ResolveTaskResponse.FromString,
+                _registered_method=True)
 
 
 class JournalServicer(object):
@@ -78,6 +83,13 @@ class JournalServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Resolve(self, request, context):
+        """Continues a task that is parked because its replay differs from its journal.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_JournalServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -95,6 +107,11 @@ def add_JournalServicer_to_server(servicer, server):
                     servicer.Fork,
                     request_deserializer=coord_dot_v1_dot_journal__pb2.ForkTaskRequest.FromString,
                     response_serializer=coord_dot_v1_dot_journal__pb2.ForkTaskResponse.SerializeToString,
+            ),
+            'Resolve': grpc.unary_unary_rpc_method_handler(
+                    servicer.Resolve,
+                    request_deserializer=coord_dot_v1_dot_journal__pb2.ResolveTaskRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_journal__pb2.ResolveTaskResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -179,6 +196,33 @@ class Journal(object):
             '/coord.v1.Journal/Fork',
             coord_dot_v1_dot_journal__pb2.ForkTaskRequest.SerializeToString,
             coord_dot_v1_dot_journal__pb2.ForkTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Resolve(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Journal/Resolve',
+            coord_dot_v1_dot_journal__pb2.ResolveTaskRequest.SerializeToString,
+            coord_dot_v1_dot_journal__pb2.ResolveTaskResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -82,6 +82,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
         {"items": [{**TASK, "key": "k", "state": 1}]},
     ),
     "coord.v1.Journal/Fork": ("submitter", {"task_id": "t1"}),
+    "coord.v1.Journal/Resolve": ("operator", {"task_id": "t1", "note": 1}),
     "coord.v1.Output/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Journal/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Waits/Suspend": ("worker", {**TASK, "key": "k", "timeout_ms": 10}),

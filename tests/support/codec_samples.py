@@ -31,6 +31,7 @@ from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHis
 from coord.core.journal.calls import JournalCall
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
+from coord.core.journal.resolving import ResolveTask
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.lease_commands import GrantLease, RenewLease, RevokeLease
 from coord.core.kv.reads import KvRange, SortOrder, SortTarget
@@ -649,6 +650,12 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER, task_id="t1", after=2, payload=b"p", idempotency_key="k"
         ),
         ForkTask("t1", 2, b"p", "k"),
+    ),
+    K.RESOLVE_TASK: (
+        journal_pb2.ResolveTaskRequest(
+            header=HEADER, task_id="t1", note=3, rerun=True, discard=[1, 2], signals=["go"]
+        ),
+        ResolveTask("t1", 3, True, (1, 2), ("go",)),
     ),
     K.WRITE_JOURNAL: (
         journal_pb2.WriteJournalRequest(

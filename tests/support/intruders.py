@@ -264,6 +264,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
             },
         ),
         ("Journal/Fork", {**task, "after": 1}),
+        ("Journal/Resolve", {**task, "note": 1}),
         ("Output/Read", task),
         ("Journal/Read", {**task, "fencing_token": k.token}),
         ("Waits/Signal", {**task, "name": "s", "signal_id": "1"}),

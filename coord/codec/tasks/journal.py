@@ -19,6 +19,7 @@ from coord.core.base.values import size_of
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.queries import entry_of
+from coord.core.journal.resolving import ResolveTask
 from coord.core.tasks.commands.submit import Submitted
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import serial_of
@@ -32,6 +33,7 @@ class JournalKind(Kind):
 
     WRITE_JOURNAL = 100
     FORK_TASK = 172
+    RESOLVE_TASK = 173
 
 
 def _fork(m: pb.ForkTaskRequest) -> ForkTask:
@@ -87,6 +89,15 @@ def _forked(command: ForkTask, reply: Submitted, lookup: Lookup) -> Message:
 
 ROWS: Final = (
     row_of(JournalKind.FORK_TASK, ForkTask, _fork, _forked, level=8),
+    row_of(
+        JournalKind.RESOLVE_TASK,
+        ResolveTask,
+        level=9,
+        counted=(
+            Counted("discard", LIMITS.max_journal_entries),
+            Counted("signals", LIMITS.max_journal_entries),
+        ),
+    ),
     row_of(
         JournalKind.WRITE_JOURNAL,
         WriteJournal,

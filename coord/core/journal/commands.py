@@ -37,7 +37,7 @@ from coord.core.domain import (
     compression_trim,
     under_way,
 )
-from coord.core.journal import legacy
+from coord.core.journal import legacy, resolving
 from coord.core.journal.calls import Recorded
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
@@ -294,9 +294,9 @@ WRITE: Final = CommandSpec(
 JOURNAL: Final = Domain(
     "journal",
     tables=make_tables,
-    commands=(WRITE, FORK),
+    commands=(WRITE, FORK, resolving.RESOLVE),
     rebuild=rebuild,
-    sentences=SENTENCES,
+    sentences={**SENTENCES, **resolving.SENTENCES},
     check=check,
     size=tables_size,
     replies={

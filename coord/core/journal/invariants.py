@@ -89,6 +89,7 @@ def mark(state: State) -> Marks:
             restarts.get(at[0], 0),
         )
         for at, one in tables.entries.items()
+        if not one.is_discarded
     }
 
 

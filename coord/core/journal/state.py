@@ -69,6 +69,11 @@ class Entry:
         """The bytes that it counts for."""
         return entry_size(self.key, self.outcome, self.signal) + len(self.detail)
 
+    @property
+    def is_discarded(self) -> bool:
+        """Whether an operator has discarded it: see `coord.core.journal.resolving`."""
+        return self.detail.startswith('{"discarded":')
+
 
 class Signals:
     """The signals of one task. Each is known by its id, also once it was taken."""

@@ -47,7 +47,9 @@ def offered_room(tables: SchedulingTables, session_id: int, key: ClassKey) -> in
         return 0
     if demands is None:
         return UNBOUNDED
-    return 0 if worker.code and rejects(tables, worker, demands) else resource_room(worker, demands)
+    if demands.rejections is not None and rejects(tables, worker, demands):
+        return 0
+    return resource_room(worker, demands)
 
 
 def handles_all(tables: SchedulingTables, session_id: int) -> bool:

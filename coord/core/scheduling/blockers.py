@@ -55,9 +55,15 @@ class Blocker(NamedTuple):
 
 
 def misplaced(
-    tables: SchedulingTables, queue: str, key: ClassKey, workers: Sequence[int]
+    tables: SchedulingTables,
+    queue: str,
+    key: ClassKey,
+    workers: Sequence[int],
+    *,
+    changed: bool = False,
 ) -> list[Blocker]:
-    """Why none of these workers of a queue has room for a scheduling class."""
+    """Why none of these workers of a queue has room for a scheduling class. With `changed`, the
+    task is parked for its journal rather than its payload."""
     some = f"a worker for queue {queue!a}"
     if not workers:
         return [Blocker(PLACEMENT, queue, NO_WORKERS, no_workers(queue), f"{some} connects")]
@@ -68,6 +74,10 @@ def misplaced(
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} stops draining")]
     unmet = unmet_conditions(key, [offer_of(tables, one) for one in offering])
     if not unmet and any(has_rejected(tables, one, key) for one in offering):
+        if changed:
+            why = f"no eligible worker for queue {queue!a} can replay it; {count}"
+            when = f"{some} runs the earlier code, or an operator resolves the task"
+            return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
         why = f"every eligible worker for queue {queue!a} has rejected its payload; {count}"
         return [Blocker(PLACEMENT, "payload", PARKED, why, f"{some} runs code that accepts it")]
     if not unmet:
@@ -83,7 +93,7 @@ def misplaced(
 
 
 def has_rejected(tables: SchedulingTables, session_id: int, key: ClassKey) -> bool:
-    """Return whether the tasks of a class are kept from a worker because of their payloads."""
+    """Return whether the tasks of a class are kept from a worker because it has rejected them."""
     worker = tables.workers.get(session_id)
     return worker is not None and rejects(tables, worker, key[1])
 
@@ -262,6 +272,9 @@ def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = 
     retried alone."""
     why = f"ordered key {key!a} is held by {holder}, which is {state}"
     why += f", and {ahead} more {'task is' if ahead == 1 else 'tasks are'} ahead" if ahead else ""
+    if state == "parked":
+        why += f": `coord task explain {holder}` shows how to continue it"
+        return Blocker(CONCURRENCY, key, "KEY_BLOCKED", why, f"{holder} continues and finishes")
     if state != "dead":
         return Blocker(CONCURRENCY, key, "ORDERED", why, "the older tasks with this key finish")
     remedy = f"run `coord task retry {holder}`"

@@ -46,10 +46,14 @@ class Term(NamedTuple):
 class Rejections(NamedTuple):
     """The workers for whose handlers the payload of a task does not fit: those that have shown one
     of the fingerprints `codes`, up to the session `newest`. A fingerprint can miss a change, so
-    later workers try for themselves, and all try again once that session has ended."""
+    later workers try for themselves, and all try again once that session has ended.
+
+    `sessions` are the workers that cannot replay the task's journal. That may depend on their
+    configuration, which no fingerprint covers, so each worker speaks only for itself."""
 
     newest: int
     codes: tuple[str, ...]
+    sessions: tuple[int, ...] = ()  # from level 9 on
 
 
 class Demands(NamedTuple):
@@ -119,6 +123,12 @@ def with_demands(needs: Needs | None, demands: Demands) -> Needs | None:
     return found if any(found) else None
 
 
+def with_rejections(needs: Needs | None, rejections: Rejections | None) -> Needs | None:
+    """Return the same needs with other rejections."""
+    demands = (needs and needs.demands) or Demands()
+    return with_demands(needs, demands._replace(rejections=rejections))
+
+
 def with_costs(needs: Needs, costs: tuple[tuple[str, int], ...]) -> Needs:
     """Return the same needs with other costs of their limits."""
     if needs.demands is None or needs.demands.limits == costs:
@@ -175,7 +185,8 @@ def encode_needs(needs: Needs) -> Row:
     if demands is not None:
         row = (tuple([tuple(term) for term in demands.terms]), demands.resources, demands.limits)
         if demands.rejections is not None:
-            row = (*row, demands.gang, demands.gang_size, demands.pin, tuple(demands.rejections))
+            rejections = demands.rejections[: 3 if demands.rejections.sessions else 2]
+            row = (*row, demands.gang, demands.gang_size, demands.pin, tuple(rejections))
         elif demands.pin:
             row = (*row, demands.gang, demands.gang_size, demands.pin)
         elif demands.gang:
@@ -196,7 +207,7 @@ def decode_needs(row: GivenRow) -> Needs:
         terms = tuple([Term(label, op, tuple(values)) for label, op, values in demands[0]])
         rest: list[Any] = [
             *demands[3:6],
-            *[Rejections(one[0], tuple(one[1])) for one in demands[6:]],
+            *[Rejections(one[0], *map(tuple, one[1:])) for one in demands[6:]],
         ]
         demands = Demands(terms, _pairs(demands[1]), _pairs(demands[2]), *rest)
     return Needs(demands, *row[1:])

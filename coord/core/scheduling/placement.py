@@ -56,8 +56,10 @@ def is_draining(tables: SchedulingTables, session_id: int) -> bool:
 
 
 def rejects(tables: SchedulingTables, worker: Worker, demands: Demands | None) -> bool:
-    """Return whether a worker is known to reject the payloads of tasks with these demands."""
+    """Return whether a worker is known to reject tasks with these demands."""
     found = demands and demands.rejections
+    if found and worker.session_id in found.sessions:
+        return True
     if not found or worker.code not in found.codes:
         return False
     return worker.session_id <= found.newest and found.newest in tables.workers

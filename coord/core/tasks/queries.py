@@ -22,6 +22,7 @@ from coord.core.tasks.creation import trace_of
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queues.indexes import WINDOW_MS, quantile_ms
 from coord.core.tasks.queues.quota import Taken, full_by, kept_tasks, taken_by
 from coord.core.tasks.queues.records import NamespaceQuota, Queue
@@ -62,6 +63,7 @@ class TaskInfo(NamedTuple):
     place: TaskPlace | None = None
     trace_id: str = ""
     cached_from: str = ""
+    parked: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -141,6 +143,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
         trace_id=trace_id_of(trace_of(state.task_tables, task)),
         cached_from=task_id_of(task.cached_from) if task.cached_from else "",
+        parked=parked_reason(task),
     )
 
 

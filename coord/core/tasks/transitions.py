@@ -17,12 +17,13 @@ from coord.core.scheduling.admission import Ending, Holder, pins_of, tenants_of
 from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
-from coord.core.scheduling.needs import Needs, Strategy, with_costs
+from coord.core.scheduling.needs import Needs, Strategy, with_costs, with_rejections
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.accounting import is_compact, leave_journal, resize, take_off, task_size
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
 from coord.core.tasks.family import TASK_SIGNAL, Family, JobKind
+from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.quota import drop_surplus
 from coord.core.tasks.queues.records import Queue
@@ -329,6 +330,10 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
         reservations.carry_over(ctx, tables, queue, task)
     if ctx.level >= HANDOVER_LEVEL and lease.result is not _SUCCESS:
         _note_last_attempt(ctx, task, lease)
+    if task.needs is not None and task.given_back is None and is_kept_from_workers(task):
+        # The run has continued, so what other workers found in its journal is out of date.
+        needs = with_rejections(task.needs, None)
+        task.needs = needs and tables.share_needs(needs)
     task.lease = None
 
 
@@ -460,6 +465,8 @@ def _deadline_of(task: Task) -> int:
     if task.state in _WAIT_FOR_A_TIME and task.ready_at_ms:
         return min(deadline, task.ready_at_ms) if deadline else task.ready_at_ms
     if task.options.schedule_to_start_timeout_ms and task.state is READY:
+        if is_kept_from_workers(task):  # it has started, and waits for an operator
+            return deadline
         starts_by_ms = task.since_ms + task.options.schedule_to_start_timeout_ms
         return min(deadline, starts_by_ms) if deadline else starts_by_ms
     return deadline

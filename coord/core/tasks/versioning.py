@@ -1,5 +1,5 @@
 """Which code may run a task: its version (`coord.core.scheduling.versions`), and the workers that
-have rejected its payload.
+have rejected it.
 
 A new task takes the first version that applies: that of its run (its workflow or its parent), the
 one that the operator's shares choose, or that of its submitter. If none applies, the first worker
@@ -8,7 +8,8 @@ with a version that claims the task pins it, and its workflow with it.
 A worker whose handler does not accept a payload releases the task with a fingerprint of its code.
 The task is then *parked*: it is ready again immediately, but not for workers that are known to have
 that code (`Rejections`). So any other worker continues it without delay, and nothing polls while
-there is none."""
+there is none. A run whose replay contradicts its journal is parked too, but is kept only from the
+workers that have tried it."""
 
 from __future__ import annotations
 
@@ -16,18 +17,21 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.scheduling.needs import Demands, Needs, Rejections, pinned_to, with_demands
-from coord.core.scheduling.state import note_code
+from coord.core.scheduling.lanes import ClassKey
+from coord.core.scheduling.needs import Needs, Rejections, pinned_to, with_rejections
+from coord.core.scheduling.state import note_code, worker_for_edit
 from coord.core.scheduling.versions import version_in, with_version
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.family import Parent
+from coord.core.tasks.parking import CHANGED_LEVEL, has_changed, rejections_of
 from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import Lease, Task, serial_of
-from coord.core.tasks.states import READY
+from coord.core.tasks.states import READY, SUSPENDED
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import announce_ready
+from coord.core.tasks.transitions import announce_ready, leave, wait_or_ready
 
 _MAX_CODES: Final = 8
+_MAX_SESSIONS: Final = 256
 _FALLBACK_DELAY_MS: Final = 30_000
 
 
@@ -108,35 +112,58 @@ def _replace_needs(ctx: Context, tables: TaskTables, task: Task, needs: Needs | 
         task.needs = needs
 
 
-def rejections_of(task: Task) -> Rejections | None:
-    """Return which workers have rejected the payload of a task, if any."""
-    return task.needs and task.needs.demands and task.needs.demands.rejections
-
-
-def reject_payload(ctx: Context, tables: TaskTables, task: Task, lease: Lease, code: str) -> int:
-    """Keep a claimed task from workers like its holder. Return how long it must wait before its
-    next claim: that is 0 unless it, or its queue, cannot record any more rejections."""
+def reject(ctx: Context, tables: TaskTables, task: Task, lease: Lease, code: str) -> int:
+    """Park a claimed task. Return how long it must wait before its next claim: that is 0 unless it,
+    or its queue, cannot record any more rejections."""
     _unpin_from_holder(ctx, tables, task, lease)
-    code = note_code(tables.scheduling, lease.session_id, code)
-    newest, codes = lease.session_id, {code}
-    earlier = rejections_of(task)
-    if earlier is not None and earlier.newest in tables.scheduling.workers:
-        newest, codes = max(newest, earlier.newest), {code, *earlier.codes}
-    demands = _with_rejections(task, Rejections(newest, tuple(sorted(codes))))
-    kinds = tables.queues[task.queue].keyed.kinds
-    is_known = (task.type, pinned_to(0, demands)) in kinds
-    has_room = is_known or len(kinds) < ctx.limits.max_classes_per_queue // 2
-    if len(codes) > _MAX_CODES or not has_room:
+    earlier = rejections_of(task) or Rejections(0, ())
+    is_change = ctx.level >= CHANGED_LEVEL and has_changed(task)
+    if is_change:
+        found = _with_worker(tables, earlier, lease.session_id)
+    else:
+        found = _with_code(tables, earlier, lease.session_id, code)
+    needs, kinds = with_rejections(task.needs, found), tables.queues[task.queue].keyed.kinds
+    has_room = (
+        _kind_of(task, needs) in kinds
+        or len(kinds) < ctx.limits.max_classes_per_queue // 2
+        or (is_change and kinds.get(_kind_of(task, task.needs)) == 1)  # it replaces its own class
+    )
+    if len(found.codes) > _MAX_CODES or len(found.sessions) > _MAX_SESSIONS or not has_room:
         return _FALLBACK_DELAY_MS
-    _replace_needs(ctx, tables, task, with_demands(task.needs, demands))
+    _replace_needs(ctx, tables, task, needs)
     return 0
+
+
+def _kind_of(task: Task, needs: Needs | None) -> ClassKey:
+    return task.type, pinned_to(0, needs and needs.demands)
+
+
+def _with_code(tables: TaskTables, earlier: Rejections, session_id: int, code: str) -> Rejections:
+    newest, codes = session_id, {note_code(tables.scheduling, session_id, code)}
+    if earlier.newest in tables.scheduling.workers:
+        newest, codes = max(newest, earlier.newest), {*codes, *earlier.codes}
+    return Rejections(newest, tuple(sorted(codes)), earlier.sessions)
+
+
+def _with_worker(tables: TaskTables, earlier: Rejections, session_id: int) -> Rejections:
+    worker_for_edit(tables.scheduling, session_id)  # admission checks only declared workers
+    alive = [one for one in earlier.sessions if one in tables.scheduling.workers]
+    return earlier._replace(sessions=tuple(sorted({*alive, session_id})))
 
 
 def clear_rejections(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Let every worker try a task again."""
     if rejections_of(task) is not None:
-        _replace_needs(ctx, tables, task, with_demands(task.needs, _with_rejections(task, None)))
+        _replace_needs(ctx, tables, task, with_rejections(task.needs, None))
 
 
-def _with_rejections(task: Task, rejections: Rejections | None) -> Demands:
-    return ((task.needs and task.needs.demands) or Demands())._replace(rejections=rejections)
+def offer_again(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """End the parking of a task, which keeps its place in its queue. `task` comes from `edit`."""
+    queue = tables.queues.edit(task.queue)
+    task.given_back = None
+    clear_rejections(ctx, tables, task)
+    if task.state is SUSPENDED:  # its workflow is paused
+        task.mod_revision = ctx.next_revision()
+    else:
+        leave(ctx, tables, queue, task)
+        wait_or_ready(ctx, tables, queue, task, ctx.now_ms)

@@ -176,6 +176,7 @@ def test_numbers_are_for_ever() -> None:
         "REDRIVE_WORKFLOW": 170,
         "FORK_WORKFLOW": 171,
         "FORK_TASK": 172,
+        "RESOLVE_TASK": 173,
     }
 
 

@@ -42,7 +42,7 @@ from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, finish, requeue
-from coord.core.tasks.versioning import clear_rejections, reject_payload
+from coord.core.tasks.versioning import clear_rejections, reject
 from coord.core.workflows.definitions.validation import check_commit
 from coord.pointers import POINTER_BYTES
 
@@ -374,7 +374,7 @@ def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOu
         task.given_back = (lease.worker, item.reason[:_MAX_REASON], ctx.wall_ms)
     delay_ms = item.delay_ms
     if item.rejected_by:
-        delay_ms = max(delay_ms, reject_payload(ctx, tables, task, lease, item.rejected_by))
+        delay_ms = max(delay_ms, reject(ctx, tables, task, lease, item.rejected_by))
     else:
         clear_rejections(ctx, tables, task)
     requeue(ctx, tables, tables.queues.edit(task.queue), task, delay_ms)

@@ -77,6 +77,8 @@ HOLDS: Final = (Need(Verb.WORK, Thing.QUEUE, _of_holder),)
 """The needs of a command that presents the fencing token of a task."""
 SUBMITS: Final = (Need(Verb.SUBMIT, Thing.QUEUE, _named_task),)
 """The needs of a command that acts on a task for its submitter."""
+MANAGES_TASK: Final = (Need(Verb.MANAGE, Thing.QUEUE, _named_task),)
+"""The needs of a command that acts on a task for an operator."""
 
 
 def validate_lease(task_id: str, fencing_token: int) -> Rejected | None:

@@ -39,6 +39,7 @@ from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
+from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import TASK, Task, task_id_of
@@ -139,7 +140,7 @@ def _placement(
     for session_id in workers:
         if worker_room(tables, session_id, one):
             return []
-    found = misplaced(tables, queue.name[1], one.key, workers)
+    found = misplaced(tables, queue.name[1], one.key, workers, changed=has_changed(task))
     if len(workers) == MAX_WORKERS_SEEN:
         found[-1] = found[-1]._replace(why=f"{found[-1].why} (further workers were not checked)")
     return found
@@ -154,7 +155,8 @@ def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
     key, flows, workflow = task.needs.concurrency_key, state.task_tables.flows, ""
     if holder.finished and holder.flow is not None and flows.check_retry(holder) is not None:
         workflow = flows.place_of(holder).workflow_id
-    return [held_in_line(key, holder.task_id, holder.state.name.lower(), ahead, workflow)]
+    holder_is = "parked" if parked_reason(holder) else holder.state.name.lower()
+    return [held_in_line(key, holder.task_id, holder_is, ahead, workflow)]
 
 
 def _key(state: State, queue: Queue, needs: Needs) -> list[Blocker]:

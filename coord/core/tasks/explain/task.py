@@ -20,14 +20,14 @@ from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.mail import REPLY, mailbox_in
+from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.queues.turns import blocks_key
+from coord.core.tasks.queues.turns import blocks_key, is_ordered
 from coord.core.tasks.records import Task, serial_of, task_id_of
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.versioning import rejections_of
 
 _SHOWN_STUCK: Final = 5
 _SAID_APART: Final = frozenset({"QUEUE_PAUSED", BEHIND, NO_WORKERS})  # also without a blocker
@@ -43,7 +43,7 @@ class Explanation(NamedTuple):
     worker has given back with a reason has GIVEN_BACK; where handlers that do not end keep slots of
     its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
     parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
-    nowhere has UNCOUNTED_CHARGE. A task whose payload a worker has rejected has PARKED, and one
+    nowhere has UNCOUNTED_CHARGE. A task that a worker has rejected has PARKED, and one
     that is pinned to a version without workers has VERSION. While a restored cluster is on
     hold, every unfinished task has CLUSTER_ON_HOLD."""
 
@@ -121,6 +121,10 @@ def _blocked_children(
 
 
 def _blocking(task: Task) -> list[tuple[str, str]]:
+    if task.needs is not None and is_ordered(task) and parked_reason(task):
+        key = task.needs.concurrency_key
+        what = f"mailbox {mailbox_in(key)!a}" if mailbox_in(key) else f"ordered key {key!a}"
+        return [("BLOCKS_KEY", f"it blocks {what} while it is parked")]
     if task.needs is None or not blocks_key(task):
         return []
     key = task.needs.concurrency_key
@@ -240,10 +244,10 @@ def _waiting(
     if task.state is TaskState.SCHEDULED:
         found.append(_scheduled(state, task, info))
     if task.given_back is not None:
-        if rejections_of(task) is None:
+        if not parked_reason(task):
             found.append(_given_back(state, task.given_back))
         else:
-            found.append(_rejected(task.given_back, version_in(task.needs)))
+            found.append(_rejected(task, task.given_back))
     if queue.paused:
         found.append(("QUEUE_PAUSED", _paused(state, queue)))
     if task.state is TaskState.READY:
@@ -285,10 +289,12 @@ def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, st
     return "GIVEN_BACK", f"worker {worker or '(unnamed)'} released it {ago_s} s ago: {reason}"
 
 
-def _rejected(given_back: tuple[str, str, int], version: str) -> tuple[str, str]:
+def _rejected(task: Task, given_back: tuple[str, str, int]) -> tuple[str, str]:
     worker, reason, _ = given_back
     remedy = "after a rollback or a fix"
-    if version:
+    if has_changed(task):
+        remedy = f"after a rollback, or `coord task resolve {task.task_id}` with --keep or --rerun"
+    elif version := version_in(task.needs):
         remedy = f"once `coord deployment move` moves it off version {version!a}"
     said = f"it is parked because on worker {worker or '(unnamed)'} {reason}"
     return PARKED, f"{said}; this does not use an attempt, and it resumes {remedy}"

@@ -161,6 +161,10 @@ def _unsuited(tables: SchedulingTables, one: SchedulingClass, session_id: int) -
     if one.pins is not None and one.pins.owner(one.key) not in {0, session_id}:
         why, when = "other workers own their affinity keys", "the tasks have waited long enough"
         return [Blocker(PLACEMENT, "affinity", AFFINITY, why, when)]
+    rejections = one.key[1] and one.key[1].rejections
+    if rejections and session_id in rejections.sessions:
+        why, when = "its replay differs from their journals", "an operator resolves them"
+        return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
     if has_rejected(tables, session_id, one.key):
         why, when = (
             "its handler has rejected their payloads",

@@ -18,6 +18,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.explain.blockers import ON_HOLD
 from coord.core.tasks.explain.task import explain_task
+from coord.core.tasks.parking import has_changed
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import READY, TaskState
@@ -395,13 +396,15 @@ def _pending(
 
 def stuck_reason(state: State, tables: FlowTables, workflow: Workflow) -> str:
     """Return what keeps a task of a workflow, or of one of its children, from starting, if that is
-    an exhausted budget or a rejected payload."""
+    an exhausted budget or a parked task."""
     if workflow.state is not WorkflowState.RUNNING:
         return ""
     for task in islice(_latest_tasks(tables, workflow), _LOOKED_AT_IF_STUCK):
         demands = None if task is None or task.needs is None else task.needs.demands
         if task is None or demands is None or task.state is not READY:
             continue
+        if has_changed(task):
+            return f"task {task.task_id} is parked: its replay differs from its journal"
         if demands.rejections is not None:
             return f"task {task_id_of(task.serial)} is parked: a worker rejected its payload"
         scheduling, at = tables.tasks.scheduling, moment(state, state.now_ms)

@@ -1,0 +1,203 @@
+"""An operator's decision about a run that is parked because its code has changed.
+
+The worker describes the change in a journal entry, the *note*. The state machine cannot read large
+outcomes, so the operator's client reads the note and sends what follows from it. The note's number
+guards the command against a decision about an outdated note.
+
+Discarded entries stay in place, because other entries refer to their numbers. A step or wait
+becomes a step under a key that no call has. A signal keeps its ID, so that a second delivery of an
+old approval cannot approve the new content."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from coord.core.base.access import Access
+from coord.core.base.bounds import MAX_TOKEN, check_range, invalid, validate_name
+from coord.core.base.context import Context
+from coord.core.base.refusal import Reason, Rejected, refuse
+from coord.core.base.request import Done
+from coord.core.base.sentences import Case, Sentence, Values
+from coord.core.boards.store import BOARD_SIGNAL
+from coord.core.domain import CommandSpec
+from coord.core.journal.queries import journal_of
+from coord.core.journal.state import (
+    ENTRY_US,
+    RESTART_KEY,
+    Entry,
+    EntryState,
+    Journal,
+    JournalTables,
+    add_entry,
+    set_outcome,
+)
+from coord.core.state import State
+from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.commands.shared import MANAGES_TASK, task_id_in
+from coord.core.tasks.errors import task_not_found
+from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL
+from coord.core.tasks.mail import MAILBOX, REPLY
+from coord.core.tasks.parking import has_changed, parked_reason
+from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.versioning import offer_again
+
+_PARKED_KEY: Final = "parked\x1fparked;"
+_RESOLVED_KEY: Final = "resolved\x1fresolved;"
+_STEP: Final = int(EntryState.STEP)
+_SIGNAL: Final = int(EntryState.SIGNAL)
+_TAKEN: Final = int(EntryState.TAKEN)
+_WAITED: Final = int(EntryState.WAITED)
+_DISCARDABLE: Final = frozenset({_STEP, _WAITED, int(EntryState.TIMED_OUT)})
+# The cluster delivers these once, so a run that discarded one would lose it or wait forever.
+_DELIVERED_ONCE: Final = (TASK_SIGNAL, WORKFLOW_SIGNAL, MAILBOX, REPLY, BOARD_SIGNAL)
+_TEXTS: Final = {
+    "state": "it is not parked; `coord task explain {0}` shows its state",
+    "payload": "it is parked because its payload does not fit the handler; roll back, or deploy a"
+    " handler that accepts the payload",
+    "no_note": "its worker could not record what has changed; roll back, or cancel the task",
+    "outdated": "a worker has parked it for another change since the preview; review it again",
+}
+
+
+@dataclass(slots=True)
+class ResolveTask:
+    """Let a parked run continue with its recorded outcomes or, with `rerun`, without the entries
+    in `discard` and the `signals` that it has not observed."""
+
+    task_id: str
+    note: int
+    rerun: bool = False
+    discard: tuple[int, ...] = ()
+    signals: tuple[str, ...] = ()
+
+
+def _validate(command: ResolveTask, level: int) -> Rejected | None:
+    if not command.rerun and (command.discard or command.signals):
+        return invalid("rerun", "discard and signals require rerun")
+    for name in command.signals:
+        if refused := validate_name("signals", name):
+            return refused
+        if name.startswith(_DELIVERED_ONCE):
+            return invalid("signals", f"signal {name!a} cannot be discarded: it is sent only once")
+    return validate_name("task_id", command.task_id) or check_range(
+        "note", command.note, 0, MAX_TOKEN
+    )
+
+
+def _cost(state: State, namespace: str, command: ResolveTask) -> int:
+    journal = journal_of(state).journals.get(serial_of(command.task_id))
+    return ENTRY_US * (2 + len(command.discard)) + (0 if journal is None else journal.last)
+
+
+def _settle(ctx: Context, tables: JournalTables, command: ResolveTask) -> None:
+    settle_task(ctx, tables.tasks, serial_of(command.task_id))
+
+
+def _resolve(ctx: Context, tables: JournalTables, command: ResolveTask) -> Rejected | Done:
+    task = tables.tasks.task_here(ctx, command.task_id)
+    if task is None:
+        return task_not_found(command.task_id)
+    journal = tables.journals.get(task.serial) or Journal()
+    if why := _obstacle(task, journal, command.note):
+        return refuse(Reason.TASK_NOT_RESOLVABLE, ("task_id", task.task_id), ("why", why))
+    for number in command.discard:
+        if not _is_discardable(tables.entries.get((task.serial, number))):
+            return invalid("discard", f"entry {number} is not a step or wait that can run again")
+    task = tables.tasks.tasks.edit(task.serial)
+    if command.rerun:
+        _discard(ctx, tables, task, journal, command)
+        task.wait = None
+    # There is at most one decision for each note, so even a full journal takes it.
+    key, decision = f"{_RESOLVED_KEY}{command.note}", b'"rerun"' if command.rerun else b'"keep"'
+    add_entry(ctx, tables, task, Entry(key, _STEP, decision, 0, 0, "", ctx.wall_ms))
+    offer_again(ctx, tables.tasks, task)
+    return Done(task.mod_revision)
+
+
+def _obstacle(task: Task, journal: Journal, note: int) -> str:
+    if not has_changed(task):
+        return "payload" if parked_reason(task) else "state"
+    notes = [number for key, number in journal.steps.items() if key.startswith(_PARKED_KEY)]
+    if not notes or f"{_RESOLVED_KEY}{max(notes)}" in journal.steps:
+        return "no_note"
+    return "" if note == max(notes) else "outdated"
+
+
+def _is_discardable(entry: Entry | None) -> bool:
+    return (
+        entry is not None
+        and entry.state in _DISCARDABLE
+        and not entry.key.startswith((RESTART_KEY, _PARKED_KEY, _RESOLVED_KEY))
+        and not entry.signal.startswith(_DELIVERED_ONCE)
+    )
+
+
+def _discard(
+    ctx: Context, tables: JournalTables, task: Task, journal: Journal, command: ResolveTask
+) -> None:
+    """Discard the entries, each wait together with the signal that it took: forks and restarts
+    pair the two by their order."""
+    numbers, names = set(command.discard), set(command.signals)
+    taken: dict[str, deque[int]] = {}
+    for number in range(1, journal.last + 1):
+        entry = tables.entries[task.serial, number]
+        if entry.state == _TAKEN:
+            taken.setdefault(entry.signal, deque()).append(number)
+        elif entry.state == _SIGNAL and entry.signal in names:
+            numbers.add(number)
+        elif entry.state == _WAITED:
+            signal = [taken[entry.signal].popleft()] if taken.get(entry.signal) else []
+            if number in numbers or (number > command.note and entry.signal in names):
+                numbers.update([number, *signal])
+    for number in sorted(numbers):
+        if not tables.entries[task.serial, number].is_discarded:
+            _discard_entry(ctx, tables, task, journal, number)
+    if journal.signals is not None:
+        for name in command.signals:
+            journal.signals.unread.pop(name, None)
+
+
+def _discard_entry(
+    ctx: Context, tables: JournalTables, task: Task, journal: Journal, number: int
+) -> None:
+    entry = tables.entries.edit((task.serial, number))
+    is_signal = entry.state in {_SIGNAL, _TAKEN}
+    if is_signal:
+        set_outcome(ctx, tables, task, entry, b"")
+    size = entry.size
+    if is_signal:
+        kind, entry.state = "signal", _TAKEN
+    else:
+        kind, index = ("step", journal.steps) if entry.state == _STEP else ("wait", journal.waits)
+        index.pop(entry.key, None)
+        shown = entry.key.partition("\x1f")[0]
+        entry.key, entry.state = f"{shown}\x1fdiscarded;{number}", _STEP
+        journal.steps[entry.key] = max(number, journal.steps.get(entry.key, 0))
+    entry.signal, entry.detail = "", json.dumps({"discarded": kind, "signal": entry.signal})
+    grow_journal(tables.tasks, task, entry.size - size)
+
+
+def _subject(command: ResolveTask) -> str:
+    return f"{task_id_in(command)} ({'rerun' if command.rerun else 'keep'})"
+
+
+def _refusal_text(values: Values) -> str:
+    task_id = values["task_id"]
+    return f"task {task_id} cannot be resolved: {_TEXTS[values['why']].format(task_id)}"
+
+
+SENTENCES: Final[Mapping[Case, Sentence]] = {Reason.TASK_NOT_RESOLVABLE: _refusal_text}
+
+RESOLVE: Final = CommandSpec(
+    ResolveTask,
+    _resolve,
+    access=Access("coord.v1.Journal/Resolve", MANAGES_TASK, _subject),
+    validate=_validate,
+    settle=_settle,
+    cost=_cost,
+)
