@@ -31,6 +31,7 @@ KEYS_LEVEL: Final = 8  # ordered keys, computed options, and keys of workflows
 PARKING_LEVEL: Final = 8
 LISTS_LEVEL: Final = 8  # maps over several lists or over JSON, and facts that are floats
 CALLER_FIRST_LEVEL: Final = 8  # from here on, a match checks a claim's caller before its session
+SUBMIT_ACKS_LEVEL: Final = 9
 
 # ---- Digests
 
@@ -260,6 +261,10 @@ def _without_traces(command: Any) -> None:
     command.traces = ()
 
 
+def _without_acks(command: Any) -> None:
+    command.acks = ()
+
+
 SUBMIT_TRIMS: Final = (
     *option_trims(_without_options),
     Trim(SCHEDULING_LEVEL, _without_refusing),
@@ -269,6 +274,7 @@ SUBMIT_TRIMS: Final = (
     Trim(KEYS_LEVEL, _without_order),
     Trim(VERSIONS_LEVEL, _without_version),
     Trim(TRACE_LEVEL, _without_traces, optional=True),
+    Trim(SUBMIT_ACKS_LEVEL, _without_acks),
 )
 
 

@@ -38,6 +38,7 @@ from coord.core.tasks.creation import (
 )
 from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found
 from coord.core.tasks.family import Parent
+from coord.core.tasks.flows import Commit, CommittedAck
 from coord.core.tasks.queues.quota import Digests, check_gang, check_pins, check_submit
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key
@@ -59,6 +60,7 @@ _AFFINITY_US: Final = 12
 _STRATEGY_US: Final = 20
 _CACHE_US: Final = 20
 _CANCEL_US: Final = 15
+_ACK_US: Final = 20
 _LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
 
 _STRATEGY_WEIGHT: Final = 4  # in labels; a strategy may cancel another task
@@ -80,6 +82,7 @@ class SubmitTasks:
     parent: Parent | None = None  # from level 8 on
     version: str = ""  # of the submitter; from level 8 on
     traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
+    acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace; from level 9 on
 
 
 class Submitted(NamedTuple):
@@ -170,7 +173,7 @@ def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     each += _CHILD_US if command.parent is not None else 0
     looks = _LOOKS_US if command.refuse_infeasible else 0
     options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
-    known = len(command.tasks) * each + options + looks
+    known = len(command.tasks) * each + options + looks + len(command.acks) * _ACK_US
     return known + _keys_cost(state, namespace, command) if needs else known
 
 
@@ -244,6 +247,16 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
 
 
 def _submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
+    if not command.acks:
+        return _submit_tasks(ctx, tables, command)
+    hooks, commit = tables.mail.hooks, Commit(acks=command.acks)
+    reply = hooks.check_commit(ctx, commit) or _submit_tasks(ctx, tables, command)
+    if isinstance(reply, Submitted):
+        hooks.commit(ctx, commit)
+    return reply
+
+
+def _submit_tasks(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
     for spec in command.tasks:
         if isinstance(spec.payload, bytes) and len(spec.payload) == POINTER_BYTES:
             return _submit_with_blobs(ctx, tables, command)
