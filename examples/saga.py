@@ -23,8 +23,8 @@ class Trip(BaseModel):
     card: str
 
 
-# Real tasks call a provider here. They can run more than once, so they pass it `ctx.task_id` as an
-# idempotency key, or wrap the call in `ctx.once`.
+# Real tasks call a provider here. They can run more than once, so they wrap the call in
+# `ctx.once` and send `ctx.idempotency_key` with it.
 
 
 @agent.task()

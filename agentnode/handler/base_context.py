@@ -87,6 +87,25 @@ class BaseContext:
         return Fence.task(self.task_id, self.fencing_token)
 
     @property
+    def idempotency_key(self) -> str:
+        """A UUID that identifies the running step or effect, for a provider that deduplicates
+        requests. It is the same in every attempt of that call, and differs between calls, turns of
+        an agent, tasks, forks and clusters.
+
+        Raises RuntimeError outside the function of a step or effect.
+        """
+        step = current_step()
+        while step is not None and step.owner is not self._run:
+            step = step.outer
+        if step is None or not step.running:
+            raise RuntimeError(
+                "ctx.idempotency_key identifies a step or effect, but none is running here. Read it"
+                " inside the function that you pass to ctx.step or ctx.once, and pass it to any"
+                " thread that the function starts"
+            )
+        return self._run.keys.key_of(step.slot, step.timeline)
+
+    @property
     def checkpoint(self) -> bytes:
         """The checkpoint from the last attempt that saved one, or b"" if there is none."""
         return self._held.claim.checkpoint

@@ -240,6 +240,7 @@ class Messages:
             about.get("sent_unix_ms", 0),
             headers,
         )
+        self._run.keys.received(message.offset)
         if entry.fencing_token == self._run.held.claim.fencing_token:
             note_message(self._run.held, mailbox, headers)
         what = f"message {message.offset} of mailbox {mailbox!r}"

@@ -39,6 +39,7 @@ from agentnode.replay.calls import Call, Kind, has_changed_arguments
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
+from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.matching import Matcher, Request
 from agentnode.replay.order import Order
@@ -75,6 +76,7 @@ class Run:
         self.services = services
         self.history = History()
         self.journal = Journal(held, services.journal)
+        self.keys = IdempotencyKeys(held.claim, self.history)
         self.output: DurableOutput | None = None
         self._describer = Describer()
         self.branches = Branches(self._describer)
@@ -94,6 +96,7 @@ class Run:
         self._has_warned = False
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
+        self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         # ---- for `agentnode.handler.messages`
         self.has_received = False
         self.observed: set[str] = set()  # the keys of the waits whose ends the handler has seen
@@ -251,6 +254,8 @@ class Run:
     def begin(self, call: Call, origin: Origin) -> Slot | Request:
         """Count a call, which is open until `end`. Raises StepRunningError if it could not be told
         from one that is open."""
+        if self.before_call is not None:
+            self.before_call()
         hints = _NO_HINTS
         if not call.named:
             described = ("", "")

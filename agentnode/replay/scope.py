@@ -9,6 +9,7 @@ from agentnode.base.held import HeldTask
 from agentnode.base.limits import note_step
 from agentnode.base.tracing import call_span
 from agentnode.replay.calls import Call
+from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.slots import Slot
 
 
@@ -20,6 +21,7 @@ class _Output(Protocol):
 
 class _Run(Protocol):
     held: HeldTask
+    keys: IdempotencyKeys
 
     @property
     def output(self) -> _Output | None: ...
@@ -29,12 +31,13 @@ class Scope:
     """A step or effect whose function is running, as a context manager. Tasks that the function
     starts inherit it. `owner` tells the runs apart when one handler calls another directly."""
 
-    __slots__ = ("_span", "_token", "call", "outer", "owner", "running", "slot")
+    __slots__ = ("_span", "_token", "call", "outer", "owner", "running", "slot", "timeline")
 
     def __init__(self, owner: _Run, call: Call, slot: Slot) -> None:
         self.owner = owner
         self.call = call
         self.slot = slot
+        self.timeline = owner.keys.timeline
         self.outer = _current.get()
         self.running = False
 
