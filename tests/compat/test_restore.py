@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.cluster.restore import RESTORE_LEVEL
 from coord.localcluster import LocalCluster
 from tests.support.coord_command import coord_here
 from tests.support.faults import config_of
@@ -33,7 +33,7 @@ async def hold_a_task(cluster: LocalCluster) -> None:
 
 async def check_restored(cluster: LocalCluster) -> None:
     async with client_of(cluster) as client:
-        assert (await client.cluster.level()).level == HIGHEST_LEVEL
+        assert (await client.cluster.level()).level == RESTORE_LEVEL
         assert await client.cluster.resume()
         (task,) = await client.tasks.claim(["q"])
         assert (task.payload, task.attempt) == (b"payload" * 500, 1)
@@ -59,7 +59,7 @@ def test_old_credentials_work_and_an_old_node_is_kept_out(
             shutil.rmtree(cluster.data_directory(node_id))
             config, file = str(config_of(cluster, node_id)), json.loads(made.stdout)["path"]
             done = coord_here(capsys, "backup", "restore", file, "--config", config)
-            assert f"rises from {old.level} to" in done.stdout
+            assert (f"rises from {old.level} to" in done.stdout) == (old.level < RESTORE_LEVEL)
 
         restore(leader)
         with mixed.alone(leader, NEW) as log:
