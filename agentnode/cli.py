@@ -428,8 +428,7 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
     identity.keep(process.origin)
     start_export()  # after the handlers are loaded, because they may set up their own provider
     try:
-        in_process = isinstance(runner, RegistryRunner)
-        if in_process:
+        if isinstance(runner, RegistryRunner):
             sys.setswitchinterval(_SWITCH_INTERVAL_S)
         _collect_less_often()
         with asyncio.Runner(loop_factory=new_loop) as loop:
@@ -439,7 +438,7 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
                     config,
                     process.endpoints,
                     parent_pid=process.parent_pid,
-                    keeps_apart=in_process,
+                    keeps_apart=True,
                     on_start=on_start,
                     restart=_restart,
                 )

@@ -76,6 +76,7 @@ class Unhandled:
     reason: str
     rejected_by: str = ""
     changed: bool = False
+    delay_ms: int = 0  # until the task is ready again; 0 means a growing backoff
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,7 +110,7 @@ class Settlement:
         """Release the task, because another worker, or a later try, may be able to handle it. The
         delay grows each time the task comes back. The attempt does not count."""
         await self._store_last_checkpoint(held)
-        delay_ms = self._returns.next_delay_ms(held.claim.task_id)
+        delay_ms = outcome.delay_ms or self._returns.next_delay_ms(held.claim.task_id)
         refusal = await _deliver(
             held, lambda: self._tasks.release(held.claim, delay_ms=delay_ms, reason=outcome.reason)
         )

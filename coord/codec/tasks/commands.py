@@ -28,6 +28,7 @@ from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
 from coord.core.state import State
+from coord.core.tasks.attempts.retrying import lost_leases_allowed
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
 from coord.core.tasks.commands.queues import (
@@ -282,6 +283,8 @@ class ClaimResponse:
             claimed.payload_form = task.options.payload_form  # type: ignore[assignment]
         if _has_more(task):
             _show_more(task, claimed, lookup.read)
+            if task.lost_leases and state.level >= 1:
+                claimed.max_lost_leases = lost_leases_allowed(task)
         last = task.last_attempt
         if last is not None:
             claimed.handover.CopyFrom(
