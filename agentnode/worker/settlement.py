@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import uuid
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -39,6 +40,7 @@ from agentnode.base.ports import (
 from agentnode.base.prerequisites import Client, with_prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
+from coord.client.journal_types import CHANGED_REASON
 from coord.pb.task_pb2 import Restart
 from coord.pointers import MAX_INLINE_BYTES
 
@@ -68,6 +70,8 @@ class Settlement:
         self._tasks = tasks
         self._heartbeats = heartbeats
         self._returns = Returns()
+        # A fingerprint of the code misses its configuration, so a changed run gets a unique one.
+        self._own_fingerprint = uuid.uuid4().hex[:16]
 
     async def settle(self, held: HeldTask, outcome: Outcome) -> Ending:
         """Do what the outcome asks for. A cancelled attempt can at most still commit."""
@@ -87,6 +91,8 @@ class Settlement:
         if isinstance(outcome, Restarted):
             return await self._restart(held, outcome)
         if isinstance(outcome, Unhandled):
+            if outcome.changed:
+                outcome = Unhandled(CHANGED_REASON + outcome.reason, self._own_fingerprint, True)
             parks = outcome.rejected_by and held.claim.feature_level >= _PARKING_LEVEL
             return await (self._park if parks else self._pass_on)(held, outcome)
         if held.cancel_reason is CancelReason.DRAIN:
@@ -109,7 +115,8 @@ class Settlement:
     async def _pass_on(self, held: HeldTask, outcome: Unhandled) -> Ending:
         """Release the task, because another worker, or a later try, may be able to handle it. The
         delay grows each time the task comes back. The attempt does not count."""
-        await self._store_last_checkpoint(held)
+        if not outcome.changed:
+            await self._store_last_checkpoint(held)
         delay_ms = outcome.delay_ms or self._returns.next_delay_ms(held.claim.task_id)
         refusal = await _deliver(
             held, lambda: self._tasks.release(held.claim, delay_ms=delay_ms, reason=outcome.reason)

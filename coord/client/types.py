@@ -285,6 +285,8 @@ class Task:
     """The trace that the task or its workflow was submitted in, if any."""
     cached_from: str = ""
     """The task whose cached result completed this one, if any."""
+    parked: str = ""
+    """The reason with which a worker has parked the task, if it is parked."""
 
     @property
     def finished(self) -> bool:

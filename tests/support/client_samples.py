@@ -30,6 +30,7 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
+from coord.client.journal_types import CHANGED_REASON, PARKED_KEY
 from coord.client.sync import client as sync
 from coord.node.node import Node
 
@@ -221,6 +222,18 @@ async def _(face: Face, _: Cluster) -> None:
 async def _(face: Face, _: Cluster) -> None:
     _, task_id = await face.dead()
     assert await face.call("tasks.retry", task_id) is TaskState.READY
+
+
+@sample("tasks.preview_resolve")
+@sample("tasks.resolve")
+async def _(face: Face, _: Cluster) -> None:
+    task = await face.claimed()
+    note = b'{"reason": "r", "pairs": [], "later": [], "drop": [], "signals": [], "passes": []}'
+    await face.call("journal.record", task, f"{PARKED_KEY}1", note)
+    await face.call("tasks.release", task, reason=f"{CHANGED_REASON}r", rejected_by="code")
+    change = await face.call("tasks.preview_resolve", task.task_id)
+    assert (await face.call("tasks.resolve", change, rerun=True)).reason == "r"
+    assert not (await face.call("tasks.get", task.task_id)).parked
 
 
 @sample("tasks.fork")

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Unpack
 
 from coord.client.family_types import Parent
-from coord.client.journal_types import JournalEntry
+from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.sync.loop import BlockingLoop
 from coord.client.task_spec import TaskOptions, TaskSpec
@@ -326,6 +326,7 @@ class Tasks:
         labels: Mapping[str, str] | None = None,
         error: str = "",
         since_unix_ms: int = 0,
+        parked: bool = False,
         limit: int = 100,
         before: str = "",
         timeout_ms: int | None = None,
@@ -333,7 +334,7 @@ class Tasks:
         """Return the newest tasks that meet all conditions, without their payloads and results.
         `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
         of submission. A call examines a bounded number of tasks, so a page can be short or empty
-        even though the search continues."""
+        even though the search continues. With `parked`, only parked tasks match."""
         return self._loop.run(
             self._inner.search(
                 queue,
@@ -342,6 +343,7 @@ class Tasks:
                 labels=labels,
                 error=error,
                 since_unix_ms=since_unix_ms,
+                parked=parked,
                 limit=limit,
                 before=before,
                 timeout_ms=timeout_ms,
@@ -436,6 +438,30 @@ class Tasks:
                 idempotency_key=idempotency_key,
                 timeout_ms=timeout_ms,
             )
+        )
+
+    def preview_resolve(self, task_id: str, *, timeout_ms: int | None = None) -> RunChange:
+        """Return what `resolve` would do with a task, without changing it. Raises
+        FailedPreconditionError if the task is not parked, or is parked for its payload."""
+        return self._loop.run(self._inner.preview_resolve(task_id, timeout_ms=timeout_ms))
+
+    def resolve(
+        self,
+        task: str | RunChange,
+        *,
+        keep: bool = False,
+        rerun: bool = False,
+        timeout_ms: int | None = None,
+    ) -> RunChange:
+        """Continue a task that is parked because its code or configuration has changed. With
+        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
+        from the change onward are discarded, so the handler repeats them and asks for approval
+        again. This requires the permission to manage the task's queue.
+
+        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
+        the task is not parked, is parked for its payload, or no longer matches the preview."""
+        return self._loop.run(
+            self._inner.resolve(task, keep=keep, rerun=rerun, timeout_ms=timeout_ms)
         )
 
     def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None) -> int:

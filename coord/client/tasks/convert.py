@@ -141,6 +141,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         since_unix_ms=info.since_unix_ms,
         trace_id=info.trace_id,
         cached_from=info.cached_from,
+        parked=info.parked,
     )
 
 

@@ -14,9 +14,10 @@ from weakref import WeakSet, WeakValueDictionary
 from coord.client.blobs.large_values import has_pointers, still_there, whole_task, whole_tasks
 from coord.client.context import ClientContext
 from coord.client.family_types import Parent
+from coord.client.journal_types import RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.task_spec import TaskOptions, TaskSpec
-from coord.client.tasks import loading
+from coord.client.tasks import loading, resolving
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
@@ -313,6 +314,7 @@ class Tasks(HeldTasks):
         labels: Mapping[str, str] | None = None,
         error: str = "",
         since_unix_ms: int = 0,
+        parked: bool = False,
         limit: int = 100,
         before: str = "",
         timeout_ms: int | None = None,
@@ -320,7 +322,7 @@ class Tasks(HeldTasks):
         """Return the newest tasks that meet all conditions, without their payloads and results.
         `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
         of submission. A call examines a bounded number of tasks, so a page can be short or empty
-        even though the search continues."""
+        even though the search continues. With `parked`, only parked tasks match."""
         request = pb.ListTasksRequest(
             queue=queue,
             states=[pb.TaskState.Name(int(s)) for s in states],
@@ -328,11 +330,12 @@ class Tasks(HeldTasks):
             after_task_id=before,
             omit_payload=True,
             search=pb.TaskSearch(
-                type=type, labels=labels, error=error, since_unix_ms=since_unix_ms
+                type=type, labels=labels, error=error, since_unix_ms=since_unix_ms, parked=parked
             ),
         )
         reply = await self._core.read(LIST_TASKS, request, timeout_ms)
-        if not reply.HasField("next_task_id"):
+        is_unfiltered = parked and not all(one.parked for one in reply.tasks)
+        if is_unfiltered or not reply.HasField("next_task_id"):
             raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
         return TaskPage(tuple(map(task_from, reply.tasks)), reply.next_task_id)
 
@@ -458,6 +461,34 @@ class Tasks(HeldTasks):
             return [SubmittedTask(reply.task_id, reply.revision, reply.existed)]
 
         return (await traced_send((), send))[0]
+
+    async def preview_resolve(self, task_id: str, *, timeout_ms: int | None = None) -> RunChange:
+        """Return what `resolve` would do with a task, without changing it. Raises
+        FailedPreconditionError if the task is not parked, or is parked for its payload."""
+        task = await self.get(task_id, omit_payload=True, omit_large=True, timeout_ms=timeout_ms)
+        return await resolving.read_change(self._core, task, timeout_ms)
+
+    async def resolve(
+        self,
+        task: str | RunChange,
+        *,
+        keep: bool = False,
+        rerun: bool = False,
+        timeout_ms: int | None = None,
+    ) -> RunChange:
+        """Continue a task that is parked because its code or configuration has changed. With
+        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
+        from the change onward are discarded, so the handler repeats them and asks for approval
+        again. This requires the permission to manage the task's queue.
+
+        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
+        the task is not parked, is parked for its payload, or no longer matches the preview.
+        """
+        resolving.check_decision(keep, rerun)
+        if not isinstance(task, RunChange):
+            task = await self.preview_resolve(task, timeout_ms=timeout_ms)
+        await resolving.send_decision(self._core, task, rerun, timeout_ms)
+        return task
 
     async def redrive(
         self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None

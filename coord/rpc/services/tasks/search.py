@@ -7,6 +7,7 @@ from typing import Final
 
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.tasks.causes import error_text
+from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queries import task_info as info_of
 from coord.core.tasks.queries import task_step
 from coord.core.tasks.records import Task, serial_of, task_id_of
@@ -31,13 +32,15 @@ async def search_tasks(
     """Return one page of a search."""
     search, error = request.search, request.search.error.casefold()
     kind, labels, since_ms = search.type, set(search.labels.items()), search.since_unix_ms
-    is_selective = bool(kind or labels or error or since_ms)
+    parked = search.parked
+    is_selective = bool(kind or labels or error or since_ms or parked)
     steps, gave_up_at = 0, 0
 
     def matches(task: Task) -> bool:
         return (
             (not kind or task.type == kind)
             and task.submitted_wall_ms >= since_ms
+            and (not parked or bool(parked_reason(task)))
             and (not labels or labels.issubset(task.labels))
             and (not error or error in error_text(task).casefold())
         )

@@ -1,0 +1,99 @@
+"""Previews and decisions for runs that are parked because their code has changed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Final
+
+from coord.client.context import ClientContext
+from coord.client.journal import Journal
+from coord.client.journal_types import (
+    CHANGED_REASON,
+    PARKED_KEY,
+    RESOLVED_KEY,
+    JournalEntry,
+    JournalState,
+    RunChange,
+    is_discarded,
+)
+from coord.client.transport.channel import ClientMethod
+from coord.client.transport.errors import FailedPreconditionError, InvalidArgumentError
+from coord.client.types import Task
+from coord.pb import common_pb2
+from coord.pb import journal_pb2 as pb
+
+RESOLVE = ClientMethod("/coord.v1.Journal/Resolve", pb.ResolveTaskRequest, pb.ResolveTaskResponse)
+
+# The cluster delivers these once, so a rerun keeps them.
+_DELIVERED_ONCE: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
+_TEXTS: Final = {
+    "state": "it is not parked; `coord task explain {0}` shows its state",
+    "payload": "it is parked because its payload does not fit the handler; roll back, or deploy a"
+    " handler that accepts the payload",
+    "no_note": "its worker could not record what has changed; roll back, or cancel the task",
+}
+
+
+async def read_change(core: ClientContext, task: Task, timeout_ms: int | None) -> RunChange:
+    """Return what the latest note in the journal of a parked task says."""
+    task_id, journal = task.task_id, Journal(core)
+    if not task.parked.startswith(CHANGED_REASON):
+        raise _unresolvable(task_id, "payload" if task.parked else "state")
+    entries = await journal.read(task_id, omit_outcomes=True, timeout_ms=timeout_ms)
+    steps = {one.stored_key: one.number for one in entries if one.state is JournalState.STEP}
+    number = max((at for key, at in steps.items() if key.startswith(PARKED_KEY)), default=0)
+    if not number or f"{RESOLVED_KEY}{number}" in steps:
+        raise _unresolvable(task_id, "no_note")
+    found = await journal.read(task_id, after=number - 1, limit=1, timeout_ms=timeout_ms)
+    try:
+        return _change_in(task_id, found[0], entries)
+    except (ValueError, LookupError, TypeError, AttributeError):
+        raise _unresolvable(task_id, "no_note") from None
+
+
+def _change_in(task_id: str, note: JournalEntry, entries: Sequence[JournalEntry]) -> RunChange:
+    fields, at = json.loads(note.outcome), {one.number: one for one in entries}
+    dropped = [at[number] for number in sorted(fields["drop"]) if not is_discarded(at[number])]
+    kept = {one.number for one in dropped if one.signal.startswith(_DELIVERED_ONCE)}
+    return RunChange(
+        task_id=task_id,
+        note=note.number,
+        reason=str(fields["reason"]),
+        pairs=tuple((str(one["call"]), at[one["recorded"]]) for one in fields["pairs"]),
+        later=tuple(at[number] for number in fields["later"]),
+        discards=tuple(one for one in dropped if one.number not in kept),
+        signals=tuple(name for name in fields["signals"] if not name.startswith(_DELIVERED_ONCE)),
+        passes=tuple(at[number] for number in sorted({*fields["passes"], *kept})),
+    )
+
+
+def _unresolvable(task_id: str, why: str) -> FailedPreconditionError:
+    text = f"task {task_id} cannot be resolved: {_TEXTS[why].format(task_id)}"
+    return FailedPreconditionError(
+        text, "TASK_NOT_RESOLVABLE", metadata={"task_id": task_id, "why": why}
+    )
+
+
+def check_decision(keep: bool, rerun: bool) -> None:
+    """Raise InvalidArgumentError unless the caller has chosen exactly one way to continue."""
+    if bool(keep) == bool(rerun):
+        raise InvalidArgumentError("pass either keep=True or rerun=True", "INVALID_ARGUMENT")
+
+
+async def send_decision(
+    core: ClientContext, change: RunChange, rerun: bool, timeout_ms: int | None
+) -> None:
+    """Resolve a task, unless its note is no longer that of `change`."""
+
+    def build(header: common_pb2.RequestHeader) -> pb.ResolveTaskRequest:
+        return pb.ResolveTaskRequest(
+            header=header,
+            task_id=change.task_id,
+            note=change.note,
+            rerun=bool(rerun),
+            discard=[one.number for one in change.discards] if rerun else (),
+            signals=change.signals if rerun else (),
+        )
+
+    await core.write(RESOLVE, build, timeout_ms)
