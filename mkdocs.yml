@@ -108,6 +108,7 @@ nav:
       - operations/monitoring.md
       - operations/web.md
       - operations/alerts.md
+      - operations/parked-runs.md
       - operations/autoscaling.md
       - operations/troubleshooting.md
   - Reference:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
@@ -86,6 +87,12 @@ class JournalEntry(NamedTuple):
 def is_discarded(entry: JournalEntry) -> bool:
     """Return whether an operator has discarded the entry, so that a replay must ignore it."""
     return entry.detail.startswith('{"discarded":')
+
+
+def discarded_as(entry: JournalEntry) -> tuple[str, str]:
+    """Return what a discarded entry was ("step", "wait" or "signal"), and its signal's name."""
+    fields = json.loads(entry.detail)
+    return fields["discarded"], fields["signal"]
 
 
 def split_key(stored_key: str) -> tuple[str, str]:

@@ -11,6 +11,7 @@ from coord.core.scheduling.queries import CLOSED, limit_info, moment
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.explain.blockers import MAX_WORKERS_SEEN
+from coord.core.tasks.parking import parked_count, parked_keys
 from coord.core.tasks.queries import QueueStats, queue_stats
 from coord.core.tasks.queues.indexes import WAIT_BOUNDS_MS
 from coord.core.tasks.transitions import drop_outdated_arrivals
@@ -69,6 +70,8 @@ def _queue_row(state: State, name: Name, now_ms: int) -> Row | None:
         len(queue.scheduled),
         len(queue.suspended),
         len(queue.dead),
+        parked_count(queue),
+        parked_keys(state.task_tables, queue),
         *scaling,
         queue.paused,
         queue.submitted_total,
@@ -93,6 +96,11 @@ QUEUES: Final = Group(
         Column("coord_queue_scheduled_tasks", "Tasks that wait for their start time or a retry."),
         Column("coord_queue_suspended_tasks", "Tasks that wait for a timer, signal or child."),
         Column("coord_queue_dead_tasks", "Dead tasks that are retained."),
+        Column("coord_queue_parked_tasks", "Ready tasks that a worker's code cannot continue."),
+        Column(
+            "coord_queue_parked_keys",
+            "Ordered keys and mailboxes that parked tasks block, counted up to 256.",
+        ),
         Column(
             "coord_queue_oldest_ready_age_seconds",
             "How long the oldest ready task has waited, or 0 if there is none.",

@@ -188,6 +188,22 @@ groups:
           summary: "A task in queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}."
           runbook: docs/operations/alerts.md#coordbacklogold
 
+      - alert: CoordTasksParked
+        expr: max by (job, ns, queue) (coord_queue_parked_tasks) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has tasks that the deployed code cannot continue."
+          runbook: docs/operations/alerts.md#coordtasksparked
+
+      - alert: CoordParkedTaskBlocksKey
+        expr: max by (job, ns, queue) (coord_queue_parked_keys) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has parked tasks that block ordered keys or mailboxes."
+          runbook: docs/operations/alerts.md#coordparkedtaskblockskey
+
       - alert: CoordTasksDying
         expr: |
           sum by (job, ns, queue) (rate(coord_queue_died_total[15m]))

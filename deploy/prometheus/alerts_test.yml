@@ -204,6 +204,24 @@ tests:
         eval_time: 13m
         exp_samples: [{labels: '{alertname="CoordBacklogOld"}', value: 1}]
 
+  - name: CoordTasksParked fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_parked_tasks{job="c", instance="n1", queue="q"}', values: 2x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{labels: '{alertname="CoordTasksParked"}', value: 1}]
+
+  - name: CoordParkedTaskBlocksKey fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_parked_keys{job="c", instance="n1", queue="q"}', values: 2x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="CoordParkedTaskBlocksKey"}', value: 1}]
+
   - name: CoordTasksDying fires
     interval: 1m
     input_series:

@@ -59,6 +59,12 @@ def _text(flag: str, metavar: str, summary: str) -> Any:
     return typer.Option(flag, metavar=metavar, help=summary, show_default=False)
 
 
+Queue = Annotated[
+    str | None, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
+]
+AllQueues = Annotated[bool, typer.Option("--all", help="Include every queue.")]
+Type = Annotated[str | None, _text("--type", "TYPE", "Filter by task type.")]
+Labels = Annotated[list[str] | None, _text("--label", "KEY=VALUE", "Filter by label; repeatable.")]
 States = Annotated[list[str] | None, _text("--state", "STATE", "Filter by state; repeatable.")]
 Error = Annotated[
     str | None, _text("--error", "TEXT", "Filter by part of the error, ignoring case.")
@@ -85,18 +91,42 @@ Revision = Annotated[
 ]
 
 
+def task_filter(
+    queue: Queue,
+    everywhere: bool,
+    state: States,
+    kind: Type,
+    label: Labels,
+    error: Error,
+    since: Since,
+    until: Until,
+) -> TaskFilter:
+    """Return the filter that a command's options describe."""
+    return TaskFilter(
+        queue=_scope(queue, everywhere, "--queue"),
+        states=_states(state or (), TaskState),
+        type=_given(kind, "--type"),
+        labels=pairs(label or (), "--label"),
+        error=_given(error, "--error"),
+        since_unix_ms=bound_ms(since, "--since"),
+        until_unix_ms=bound_ms(until, "--until"),
+    )
+
+
+def check_period(where: TaskFilter | WorkflowFilter) -> None:
+    """Raise CommandError if the period of a filter is empty."""
+    if where.since_unix_ms >= where.until_unix_ms > 0:
+        raise CommandError("--since must be earlier than --until", USAGE)
+
+
 def _add_task_command(action: BulkAction) -> None:
     async def command(
         cli: Remote,
-        queue: Annotated[
-            str | None, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
-        ] = None,
-        everywhere: Annotated[bool, typer.Option("--all", help="Include every queue.")] = False,
+        queue: Queue = None,
+        everywhere: AllQueues = False,
         state: States = None,
-        kind: Annotated[str | None, _text("--type", "TYPE", "Filter by task type.")] = None,
-        label: Annotated[
-            list[str] | None, _text("--label", "KEY=VALUE", "Filter by label; repeatable.")
-        ] = None,
+        kind: Type = None,
+        label: Labels = None,
         error: Error = None,
         since: Since = None,
         until: Until = None,
@@ -105,15 +135,7 @@ def _add_task_command(action: BulkAction) -> None:
         dry_run: DryRun = False,
         yes: Yes = False,
     ) -> None:
-        where = TaskFilter(
-            queue=_scope(queue, everywhere, "--queue"),
-            states=_states(state or (), TaskState),
-            type=_given(kind, "--type"),
-            labels=pairs(label or (), "--label"),
-            error=_given(error, "--error"),
-            since_unix_ms=bound_ms(since, "--since"),
-            until_unix_ms=bound_ms(until, "--until"),
-        )
+        where = task_filter(queue, everywhere, state, kind, label, error, since, until)
         await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
 
     _register(task_app, action, command, _TASK_HELP[action])
@@ -185,8 +207,7 @@ async def _execute(
     dry_run: bool,
     yes: bool,
 ) -> None:
-    if 0 < where.until_unix_ms <= where.since_unix_ms:
-        raise CommandError("--since must be earlier than --until", USAGE)
+    check_period(where)
     async with cli.client() as client:
         with progress_bar("counting", None):
             plan = await client.bulk.count(action, where, revision=revision)
@@ -196,7 +217,7 @@ async def _execute(
     result = BulkProgress(plan.count)
     if plan.count and not dry_run:
         if not yes:
-            _confirm(cli, plan)
+            confirm(cli, f"{plan.action.capitalize()} {_runs(plan, plan.count)}")
         result = await _run(cli, plan, reason)
     _report(cli, plan, result, dry_run=dry_run)
 
@@ -212,9 +233,10 @@ def _plan_lines(plan: BulkPlan) -> list[str]:
     return lines + [f"{_runs(plan, n)} excluded: {why}" for why, n in sorted(plan.excluded.items())]
 
 
-def _confirm(cli: Remote, plan: BulkPlan) -> None:
+def confirm(cli: Remote, question: str) -> None:
+    """Ask a question, and raise CommandError unless the answer is yes."""
     cli.out.flush()
-    sys.stderr.write(f"{plan.action.capitalize()} {_runs(plan, plan.count)}? [y/N] ")
+    sys.stderr.write(f"{question}? [y/N] ")
     sys.stderr.flush()
     # The event loop's handler of Ctrl-C would not interrupt the read.
     previous = signal.signal(signal.SIGINT, signal.default_int_handler) if _is_main() else None

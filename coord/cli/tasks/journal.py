@@ -14,7 +14,13 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.views import moment
 from coord.client import JournalEntry, JournalState
 from coord.client.journal import PAGE_ENTRIES
-from coord.client.journal_types import summary_of
+from coord.client.journal_types import (
+    PARKED_KEY,
+    RESOLVED_KEY,
+    discarded_as,
+    is_discarded,
+    summary_of,
+)
 from coord.terminal.text import gist
 
 _WORDS: Final = {
@@ -76,7 +82,7 @@ def entry_json(entry: JournalEntry) -> dict[str, Any]:
         "kind": kind,
         "state": state,
         "key": entry.key,
-        "signal": entry.signal,
+        "signal": _signal(entry),
         **bytes_json("outcome", entry.outcome),
         "attempt": entry.attempt,
         "worker": entry.worker,
@@ -91,7 +97,7 @@ def entry_row(entry: JournalEntry) -> tuple[object, ...]:
         entry.number,
         *words,
         entry.key,
-        entry.signal,
+        _signal(entry),
         entry.attempt,
         entry.worker,
         moment(entry.written_unix_ms),
@@ -105,6 +111,9 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
         return ("note", "done"), ""
     if entry.hint.startswith("output;"):
         return ("note", "done"), f"{entry.outcome_bytes} bytes of durable output"
+    if entry.stored_key.startswith(PARKED_KEY):
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            return _words(entry), str(json.loads(entry.outcome)["reason"])
     if entry.hint.startswith("failed;"):
         with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
             return (entry.hint.split(";")[2], "failed"), summary_of(json.loads(entry.outcome))
@@ -113,4 +122,12 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
 
 def _words(entry: JournalEntry) -> tuple[str, str]:
     """Return kind and state in words. A newer cluster may have others."""
+    if is_discarded(entry):
+        return discarded_as(entry)[0], "discarded"
+    if entry.stored_key.startswith((PARKED_KEY, RESOLVED_KEY)):
+        return "note", "done"
     return _WORDS.get(entry.state, ("unknown", "unknown"))
+
+
+def _signal(entry: JournalEntry) -> str:
+    return discarded_as(entry)[1] if is_discarded(entry) else entry.signal

@@ -65,6 +65,7 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"trace_id": task.trace_id} if task.trace_id else {}),
         **({"cache_ms": task.spec.cache_ms} if task.spec.cache_ms else {}),
         **({"cached_from": task.cached_from} if task.cached_from else {}),
+        **({"parked": task.parked} if task.parked else {}),
     }
 
 
@@ -93,6 +94,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "state": state_name(task.state),
         "priority": task.priority,
         "attempt": f"{task.attempt} of {task.max_attempts}",
+        "parked": task.parked,
         "cache": _cache_text(task),
         "lost leases": task.lost_leases or "",
         "overloads": task.overloads or "",
@@ -173,7 +175,7 @@ def task_row(task: Task) -> tuple[object, ...]:
         f"{task.attempt}/{task.max_attempts}",
         task.worker,
         moment(task.submitted_unix_ms),
-        gist(task.last_error),
+        gist(f"parked: {task.parked}" if task.parked else task.last_error),
     )
 
 

@@ -54,7 +54,11 @@ async def read_change(core: ClientContext, task: Task, timeout_ms: int | None) -
 
 def _change_in(task_id: str, note: JournalEntry, entries: Sequence[JournalEntry]) -> RunChange:
     fields, at = json.loads(note.outcome), {one.number: one for one in entries}
-    dropped = [at[number] for number in sorted(fields["drop"]) if not is_discarded(at[number])]
+    # An approval takes one decision, so it must be requested again if that is discarded.
+    names = {*fields["signals"], *(at[number].signal for number in fields["drop"])} - {""}
+    requests = [one for one in entries if one.state is JournalState.STEP and one.signal in names]
+    numbers = sorted({*fields["drop"], *(one.number for one in requests)})
+    dropped = [at[number] for number in numbers if not is_discarded(at[number])]
     kept = {one.number for one in dropped if one.signal.startswith(_DELIVERED_ONCE)}
     return RunChange(
         task_id=task_id,

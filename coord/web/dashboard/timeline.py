@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.client import JournalEntry, JournalState, RunAttempt, WorkflowEvent, WorkflowNode
+from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, discarded_as, is_discarded
 from coord.web.dashboard import formats
 
 _MIN_WIDTH: Final = 0.4  # percent, so that an instant is visible
@@ -101,6 +102,12 @@ def step_rows(
         note, tone = _ENTRIES.get(entry.state, ("unknown", "idle"))
         if entry.hint.startswith("failed;"):
             note, tone = "failed", "bad"
+        elif is_discarded(entry):
+            note, tone = f"{discarded_as(entry)[0]}, discarded", "idle"
+        elif entry.stored_key.startswith(PARKED_KEY):
+            note, tone = "replay differs", "bad"
+        elif entry.stored_key.startswith(RESOLVED_KEY):
+            note, tone = "by an operator", "wait"
         end_ms = entry.written_unix_ms
         if entry.state in _SIGNALS:
             span = Span(end_ms, end_ms, tone)
@@ -114,6 +121,9 @@ def step_rows(
 
 def step_name(entry: JournalEntry) -> str:
     """Return the name of an entry, without the hash of a step's arguments."""
+    if is_discarded(entry):
+        kind, signal = discarded_as(entry)
+        return signal if kind == "signal" else _ARGUMENTS_HASH.sub("", entry.key)
     if entry.state in _SIGNALS:
         return entry.signal
     is_hashed = entry.hint.split(";")[2:4] == ["step", "0"]

@@ -1,0 +1,187 @@
+"""`coord task parked` and `coord task resolve`: the runs that deployed code cannot continue."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated, Any, Final
+
+import typer
+
+from coord.cli.exits import USAGE, CommandError, explain
+from coord.cli.output import Column
+from coord.cli.remote import Remote
+from coord.cli.tasks import bulk_actions as bulk
+from coord.client import Client, CoordError, JournalEntry, RunChange, TaskFilter
+from coord.client.tasks.parked import alike, blocked_by, consequences, for_each, parked_tasks
+from coord.terminal.progress import progress_bar
+from coord.terminal.text import counted
+
+_SHOWN_IDS: Final = 5
+_ROW: Final = ("task", "queue", "type", "blocks", Column("reason", wraps=True))
+
+
+async def parked(
+    cli: Remote, queue: bulk.Queue = None, kind: bulk.Type = None, label: bulk.Labels = None
+) -> None:
+    """List the tasks that the deployed code cannot continue, with the reasons."""
+    where = bulk.task_filter(queue, queue is None, None, kind, label, None, None, None)
+    async with cli.client() as client:
+        tasks = [one async for one in parked_tasks(client, where)][::-1]
+    rows = [(one.task_id, one.queue, one.type, blocked_by(one), one.parked) for one in tasks]
+    if cli.out.is_json:
+        names = ("task_id", "queue", "type", "blocks", "reason")
+        cli.out.json({"tasks": [dict(zip(names, row, strict=True)) for row in rows]})
+    else:
+        cli.out.table(_ROW, rows, "no parked tasks")
+
+
+async def resolve(
+    cli: Remote,
+    task_ids: Annotated[
+        list[str] | None, typer.Argument(metavar="[TASK...]", help="Task ids.", show_default=False)
+    ] = None,
+    keep: Annotated[
+        bool, typer.Option("--keep", help="Give the changed calls their recorded outcomes.")
+    ] = False,
+    rerun: Annotated[
+        bool,
+        typer.Option("--rerun", help="Repeat the steps and approvals from the change onward."),
+    ] = False,
+    queue: bulk.Queue = None,
+    everywhere: bulk.AllQueues = False,
+    kind: bulk.Type = None,
+    label: bulk.Labels = None,
+    since: bulk.Since = None,
+    until: bulk.Until = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show the preview and change nothing.")
+    ] = False,
+    yes: bulk.Yes = False,
+) -> None:
+    """Continue tasks that are parked because their code or configuration has changed.
+
+    Name the tasks, or select them with --type, --queue or --all. The command shows what would
+    happen and asks for confirmation."""
+    if keep == rerun:
+        raise CommandError("pass either --keep or --rerun", USAGE)
+    has_scope = everywhere or queue is not None or kind is not None
+    if task_ids and (has_scope or label or since is not None or until is not None):
+        raise CommandError("pass either task ids or filters, not both", USAGE)
+    if not task_ids and not has_scope:
+        raise CommandError("name the tasks, or pass --type, --queue or --all", USAGE)
+    where = bulk.task_filter(
+        queue, everywhere or queue is None, None, kind, label, None, since, until
+    )
+    bulk.check_period(where)
+    async with cli.client() as client:
+        with progress_bar("reading journals", None):
+            changes, excluded = await _preview(client, task_ids or (), where)
+    if not cli.out.is_json:
+        _show(cli, changes, excluded, rerun)
+    failed: dict[str, CoordError] = {}
+    if changes and not dry_run:
+        if not yes:
+            verb = "Rerun" if rerun else "Keep the recorded outcomes of"
+            bulk.confirm(cli, f"{verb} {counted(len(changes), 'task')}")
+        failed = await _apply(cli, changes, rerun)
+    _report(cli, changes, excluded, failed, rerun=rerun, dry_run=dry_run)
+
+
+async def _preview(
+    client: Client, task_ids: Sequence[str], where: TaskFilter
+) -> tuple[list[RunChange], dict[str, CoordError]]:
+    """Return the changes, and the matching tasks that cannot be resolved. If such a task was named,
+    raise its error."""
+    selected = task_ids or [one.task_id async for one in parked_tasks(client, where)][::-1]
+    changes, excluded = await for_each(selected, client.tasks.preview_resolve)
+    if task_ids and excluded:
+        raise next(iter(excluded.values()))
+    return changes, excluded
+
+
+def _show(
+    cli: Remote, changes: Sequence[RunChange], excluded: dict[str, CoordError], rerun: bool
+) -> None:
+    for group in alike(changes):
+        ids = ", ".join(one.task_id for one in group[:_SHOWN_IDS])
+        more = f" and {len(group) - _SHOWN_IDS:,} more" if len(group) > _SHOWN_IDS else ""
+        cli.out.line(f"{ids}{more}: {group[0].reason}")
+        for line in consequences(group[0], rerun=rerun):
+            cli.out.line(f"  {line}")
+    if excluded:
+        first = next(iter(excluded.values()))
+        cli.out.line(f"{counted(len(excluded), 'task')} excluded; for example, {first}")
+    cli.out.line(f"{counted(len(changes), 'task')} to resolve")
+
+
+async def _apply(cli: Remote, changes: Sequence[RunChange], rerun: bool) -> dict[str, CoordError]:
+    by_id, resolved = {one.task_id: one for one in changes}, 0
+    async with cli.client() as client:
+        with progress_bar("resolving", len(changes)) as show:
+
+            async def send(task_id: str) -> None:
+                nonlocal resolved
+                await client.tasks.resolve(by_id[task_id], keep=not rerun, rerun=rerun)
+                resolved += 1
+                show(resolved, f"{resolved:,} of {len(changes):,} resolved")
+
+            try:
+                return (await for_each(list(by_id), send))[1]
+            except CoordError as error:
+                if not resolved:
+                    raise
+                why, so_far = explain(error), counted(resolved, "task")
+                text = f"{why}; at least {so_far} resolved so far; repeat the command for the rest"
+                raise CommandError(text, why.code) from error
+
+
+def _report(
+    cli: Remote,
+    changes: Sequence[RunChange],
+    excluded: dict[str, CoordError],
+    failed: dict[str, CoordError],
+    *,
+    rerun: bool,
+    dry_run: bool,
+) -> None:
+    changed = 0 if dry_run else len(changes) - len(failed)
+    if cli.out.is_json:
+        cli.out.json(
+            {
+                "action": "rerun" if rerun else "keep",
+                "dry_run": dry_run,
+                "count": len(changes),
+                "tasks": [_change_json(one) for one in changes],
+                "excluded": _errors_json(excluded),
+                "changed": changed,
+                "failures": _errors_json(failed),
+            }
+        )
+    elif dry_run:
+        cli.out.line("dry run: nothing was changed")
+    elif changes:
+        for error in failed.values():
+            cli.out.line(str(error))
+        cli.out.line(f"{counted(changed, 'task')} resolved")
+    if failed:
+        raise CommandError(f"{counted(len(failed), 'task')} could not be resolved")
+
+
+def _errors_json(errors: dict[str, CoordError]) -> list[dict[str, str]]:
+    return [{"id": at, "reason": one.reason, "message": str(one)} for at, one in errors.items()]
+
+
+def _change_json(change: RunChange) -> dict[str, Any]:
+    def brief(entry: JournalEntry) -> dict[str, object]:
+        return {"number": entry.number, "key": entry.key}
+
+    return {
+        "task_id": change.task_id,
+        "note": change.note,
+        "reason": change.reason,
+        "pairs": [{"call": call, "recorded": brief(entry)} for call, entry in change.pairs],
+        "later": [brief(one) for one in change.later],
+        "discards": [brief(one) for one in change.discards],
+        "signals": list(change.signals),
+        "passes": [brief(one) for one in change.passes],
+    }

@@ -1,0 +1,102 @@
+"""Finding and describing parked tasks, for the command line and the dashboard."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from typing import Final, TypeVar
+
+from coord.client import (
+    Client,
+    ConcurrencyStrategy,
+    CoordError,
+    JournalEntry,
+    RunChange,
+    Task,
+    TaskFilter,
+    TaskState,
+)
+from coord.client.mailboxes.types import MAILBOX_LABEL
+
+T = TypeVar("T")
+
+_CONCURRENT_CALLS: Final = 32
+_ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}")
+_OF_ONE_TASK: Final = frozenset({"TASK_NOT_RESOLVABLE", "TASK_NOT_FOUND"})
+_ORDERED: Final = (ConcurrencyStrategy.ORDERED, ConcurrencyStrategy.ORDERED_BLOCKING)
+_UNCLAIMED: Final = (TaskState.READY, TaskState.SCHEDULED, TaskState.SUSPENDED)
+
+
+async def parked_tasks(client: Client, where: TaskFilter) -> AsyncGenerator[Task]:
+    """Yield the parked tasks that match a filter, newest first."""
+    before = ""
+    while True:
+        page = await client.tasks.search(
+            where.queue,
+            where.states or _UNCLAIMED,
+            type=where.type,
+            labels=where.labels,
+            since_unix_ms=where.since_unix_ms,
+            parked=True,
+            limit=500,
+            before=before,
+        )
+        for task in page.tasks:
+            if not where.until_unix_ms or task.submitted_unix_ms < where.until_unix_ms:
+                yield task
+        if not (before := page.next_before):
+            return
+
+
+def blocked_by(task: Task) -> str:
+    """Return the mailbox or ordered key that a parked task holds, or ""."""
+    if mailbox := task.labels.get(MAILBOX_LABEL):
+        return f"mailbox {mailbox}"
+    return f"key {task.spec.concurrency_key}" if task.spec.concurrency_strategy in _ORDERED else ""
+
+
+async def for_each(
+    task_ids: Sequence[str], call: Callable[[str], Awaitable[T]]
+) -> tuple[list[T], dict[str, CoordError]]:
+    """Preview or resolve several tasks at a time. Return the results, and the errors of the tasks
+    that are gone or cannot be resolved. Any other error is raised."""
+    distinct, results, errors = list(dict.fromkeys(task_ids)), list[T](), dict[str, CoordError]()
+    for start in range(0, len(distinct), _CONCURRENT_CALLS):
+        batch = distinct[start : start + _CONCURRENT_CALLS]
+        outcomes = await asyncio.gather(*map(call, batch), return_exceptions=True)
+        for task_id, outcome in zip(batch, outcomes, strict=True):
+            if isinstance(outcome, CoordError) and outcome.reason in _OF_ONE_TASK:
+                errors[task_id] = outcome
+            elif isinstance(outcome, BaseException):
+                raise outcome
+            else:
+                results.append(outcome)
+    return results, errors
+
+
+def consequences(change: RunChange, *, rerun: bool) -> list[str]:
+    """Return what a decision does to a run, in one line for each entry or signal."""
+    if rerun:
+        lines = [f"discard {_named(one)}" for one in change.discards]
+        lines += [f"discard unread signals named {name}" for name in change.signals]
+        return lines + [
+            f"pass {_named(one)}: it has happened, and can happen again if its call has changed"
+            for one in change.passes
+        ] or ["run the new calls"]
+    lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
+    lines += [f"a later changed call gets the outcome of {_named(one)}" for one in change.later]
+    return lines or ["continue with the recorded outcomes"]
+
+
+def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:
+    """Group the changes that differ only in the hashes of arguments."""
+    groups: dict[str, list[RunChange]] = {}
+    for one in changes:
+        lines = [one.reason, *consequences(one, rerun=False), *consequences(one, rerun=True)]
+        groups.setdefault(_ARGUMENTS_HASH.sub("", "\n".join(lines)), []).append(one)
+    return list(groups.values())
+
+
+def _named(entry: JournalEntry) -> str:
+    return f"entry {entry.number} ({entry.key})"

@@ -1,0 +1,84 @@
+"""Parked tasks, and the review in which an operator resolves them."""
+
+from __future__ import annotations
+
+import re
+from contextlib import aclosing
+from typing import Final
+
+from coord.client import Task, TaskFilter
+from coord.client.journal_types import CHANGED_REASON
+from coord.client.tasks.parked import alike, blocked_by, consequences, for_each, parked_tasks
+from coord.web.dashboard import formats
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.visit import BadInput, Done, Visit
+
+section = Section()
+
+LISTED: Final = 100
+REVIEWED: Final = 1_000
+_REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
+
+
+@section.page("parked", title="Parked tasks", nav="runs", refresh_ms=0)
+async def parked(visit: Visit) -> dict[str, object]:
+    tasks = await _find(visit, LISTED + 1)
+    rows = [(one, blocked_by(one), one.parked.startswith(CHANGED_REASON)) for one in tasks]
+    return {"rows": rows[:LISTED], "more": len(rows) > LISTED, "where": _filter(visit)}
+
+
+@section.page("resolve", title="Resolve", nav="runs", refresh_ms=0)
+async def review(visit: Visit) -> dict[str, object]:
+    if task_id := visit.text("id"):
+        task_ids = [task_id]
+    else:
+        task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, CHANGED_REASON)]
+    changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
+    return {
+        "groups": [
+            (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
+            for group in alike(changes)
+        ],
+        "amount": formats.counted(len(changes), "task"),
+        "reviewed": " ".join(f"{one.task_id}:{one.note}" for one in changes),
+        "excluded": [str(error) for error in excluded.values()],
+        "more": len(task_ids) > REVIEWED,
+    }
+
+
+@section.action("task/resolve")
+async def resolve(visit: Visit) -> Done:
+    how, tasks = visit.required("how"), visit.client.tasks
+    notes = dict(_REVIEWED_TASK.findall(visit.text("reviewed")))
+    if how not in {"keep", "rerun"} or not 0 < len(notes) <= REVIEWED:
+        raise BadInput("Review the tasks first, then choose to keep or rerun.")
+
+    async def send(task_id: str) -> None:
+        # The cluster refuses the decision unless the reviewed note is still the latest.
+        change = (await tasks.preview_resolve(task_id))._replace(note=int(notes[task_id]))
+        await tasks.resolve(change, keep=how == "keep", rerun=how == "rerun")
+
+    resolved, errors = await for_each(list(notes), send)
+    message = f"Resolved {formats.counted(len(resolved), 'task')}."
+    if errors:
+        first = next(iter(errors.values()))
+        if not resolved:
+            raise first
+        message += f" {len(errors):,} failed; for example, {first}."
+    one_task = visit.url("task", id=next(iter(notes)))
+    return Done(message, one_task if len(notes) == 1 else visit.url("parked"))
+
+
+def _filter(visit: Visit) -> TaskFilter:
+    return TaskFilter(queue=visit.text("queue"), type=visit.text("type"))
+
+
+async def _find(visit: Visit, limit: int, reason: str = "") -> list[Task]:
+    found: list[Task] = []
+    async with aclosing(parked_tasks(visit.client, _filter(visit))) as tasks:
+        async for task in tasks:
+            if task.parked.startswith(reason):
+                found.append(task)
+            if len(found) == limit:
+                break
+    return found
