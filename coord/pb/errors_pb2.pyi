@@ -48,6 +48,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_OFFSET_MISMATCH: _ClassVar[Reason]
     REASON_TOPIC_FULL: _ClassVar[Reason]
     REASON_DELIVERY_LOST: _ClassVar[Reason]
+    REASON_REQUEST_FAILED: _ClassVar[Reason]
     REASON_LIMIT_NOT_FOUND: _ClassVar[Reason]
     REASON_INFEASIBLE: _ClassVar[Reason]
     REASON_KEY_NOT_FOUND: _ClassVar[Reason]
@@ -134,6 +135,7 @@ REASON_OFFSET_OUT_OF_RANGE: Reason
 REASON_OFFSET_MISMATCH: Reason
 REASON_TOPIC_FULL: Reason
 REASON_DELIVERY_LOST: Reason
+REASON_REQUEST_FAILED: Reason
 REASON_LIMIT_NOT_FOUND: Reason
 REASON_INFEASIBLE: Reason
 REASON_KEY_NOT_FOUND: Reason

@@ -36,6 +36,7 @@ class Reason(StrEnum):
     OFFSET_MISMATCH = "OFFSET_MISMATCH"  # metadata: expected, last_offset
     TOPIC_FULL = "TOPIC_FULL"
     DELIVERY_LOST = "DELIVERY_LOST"  # that a commit acknowledges
+    REQUEST_FAILED = "REQUEST_FAILED"  # to a mailbox
     LOCK_NOT_FOUND = "LOCK_NOT_FOUND"
     LIMIT_NOT_FOUND = "LIMIT_NOT_FOUND"  # a named limit
     VERSION_NOT_FOUND = "VERSION_NOT_FOUND"  # of an application
