@@ -186,6 +186,7 @@ class ClaimedTask(NamedTuple):
     tracestate: str = ""
     trace_seed: int = 0  # identifies the run if there is no `traceparent`
     queued_ms: int = 0  # how long the task was ready before this claim
+    submitted_unix_ms: int = 0  # when the task was created
     max_lost_leases: int = (
         0  # the task is dead at this many; 0 before its first loss, or if unknown
     )

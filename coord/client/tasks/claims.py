@@ -273,6 +273,7 @@ def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> 
         "" if seed else task.trace.tracestate,
         seed,
         task.queued_ms,
+        task.submitted_unix_ms,
         task.max_lost_leases,
     )
 

@@ -58,6 +58,7 @@ from coord.core.tasks.commands.submit import (
     Submitted,
     TaskChanged,
 )
+from coord.core.tasks.flows import CommittedAck
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
 from coord.core.tasks.mail import Restart
 from coord.core.tasks.queries import namespace_use
@@ -92,7 +93,8 @@ K = TaskKind
 
 def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
     specs, traces = [spec_in(task) for task in m.tasks], tuple(map(trace_in, m.traces))
-    return SubmitTasks(specs, m.refuse_infeasible, m.gang, parent_in(m), m.version, traces)
+    acks = tuple([CommittedAck(a.topic, a.subscription, a.offset, a.token) for a in m.acks])
+    return SubmitTasks(specs, m.refuse_infeasible, m.gang, parent_in(m), m.version, traces, acks)
 
 
 def _claim(m: task_pb2.ClaimRequest) -> ClaimTasks:
@@ -274,6 +276,7 @@ class ClaimResponse:
         if state.level >= 8:
             claimed.feature_level = state.level
             claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
+            claimed.submitted_unix_ms = task.submitted_wall_ms
             show_trace(state, task, claimed)
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read)
@@ -400,7 +403,7 @@ ROWS: Final = (
         SubmitTasks,
         _submit,
         _submitted,
-        counted=_TASKS,
+        counted=(*_TASKS, Counted("acks", LIMITS.max_batch_items)),
         compressible=Compressible("tasks", "payload"),
     ),
     row_of(K.CLAIM_TASKS, ClaimTasks, _claim, _claimed, counted=_QUEUES),
