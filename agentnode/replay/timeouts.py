@@ -10,14 +10,18 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import Iterator
-from types import MethodType
+from collections.abc import Iterator, Sequence
+from contextlib import AsyncExitStack
+from itertools import zip_longest
+from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
 from agentnode.replay.branches import Branch, Branches
 
 # `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
 _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
+# What `async for` and `anext` await. The first referent of each leads to the generator.
+_GENERATOR_AWAITABLES: Final = ("async_generator_asend", "anext_awaitable")
 _CLOCK_RESOLUTION_S: Final = 0.001
 
 
@@ -68,23 +72,51 @@ def has_sleeping_task(branches: Branches) -> bool:
 
 
 def _timers_of(work: Any) -> Iterator[Timer]:
-    while (frame := getattr(work, "cr_frame", None)) is not None and not work.cr_running:
+    stacks: list[Any] = []
+    while (frame := _suspended_frame(work)) is not None:
         if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
             names = frame.f_locals
             if names.get("timeout_handle") is not None:
                 yield _Waiter(names["waiter"], names["timeout_handle"])
-        yield from _entered_by(work)
-        work = work.cr_await
+        yield from _entered(gc.get_referents(work), stacks)
+        work = _awaited_by(work)
+    # Those of exit stacks come last, because older journals number the timeouts without them.
+    while stacks:
+        yield from _entered([leave for _, leave in stacks.pop()._exit_callbacks], stacks)
 
 
-def _entered_by(work: object) -> Iterator[asyncio.Timeout]:
-    """Yield the timeouts of the `async with` blocks that a coroutine or generator is in. Each block
-    keeps a bound `__aexit__` on the frame's stack."""
-    for one in gc.get_referents(work):
+def _suspended_frame(work: Any) -> FrameType | None:
+    if type(work) is AsyncGeneratorType:
+        return work.ag_frame
+    frame: FrameType | None = getattr(work, "cr_frame", None)
+    return None if frame is None or work.cr_running else frame
+
+
+def _awaited_by(work: Any) -> object:
+    awaited = work.ag_await if type(work) is AsyncGeneratorType else work.cr_await
+    while type(awaited).__name__ in _GENERATOR_AWAITABLES:
+        awaited = gc.get_referents(awaited)[0]
+    return awaited
+
+
+def _entered(objects: Sequence[Any], stacks: list[Any]) -> Iterator[asyncio.Timeout]:
+    """Yield the timeouts among the context managers on a frame's stack. Add the exit stacks among
+    them to `stacks`."""
+    for manager in _managers(objects):
+        if isinstance(manager, asyncio.Timeout):
+            if manager.when() is not None:
+                yield manager
+        elif isinstance(manager, AsyncExitStack):
+            stacks.append(manager)
+        elif type(manager).__module__ == "contextlib":
+            yield from _entered(gc.get_referents(getattr(manager, "gen", None)), stacks)
+
+
+def _managers(objects: Sequence[Any]) -> Iterator[object]:
+    """Each `async with` block keeps its `__aexit__` on the stack: as a bound method, or from Python
+    3.14 as a function that is followed by the context manager."""
+    for one, following in zip_longest(objects, objects[1:]):
         if type(one) is MethodType and getattr(one, "__name__", "") == "__aexit__":
-            manager = one.__self__
-            if isinstance(manager, asyncio.Timeout):
-                if manager.when() is not None:
-                    yield manager
-            elif type(manager).__module__ == "contextlib":
-                yield from _entered_by(getattr(manager, "gen", None))
+            yield one.__self__
+        elif type(one) is FunctionType and one is getattr(type(following), "__aexit__", None):
+            yield following
