@@ -26,7 +26,8 @@ OVERLOAD_CODES: Final = (
     "rate_limit_exceeded",
     "server_is_overloaded",
 )
-_NO_CREDIT: Final = "insufficient_quota"  # also HTTP 429, but waiting does not help
+# These come with HTTP 429 too, but last until the account is topped up or the month ends.
+_NO_CREDIT: Final = ("insufficient_quota", "enforced_spend_limit_reached")
 _MAX_RETRY_AFTER_MS: Final = 86_400_000
 _MAX_CAUSES: Final = 16
 # Anthropic counts cached input separately; the others include it.
@@ -88,10 +89,17 @@ def _tokens_of(usage: object) -> Tokens:
     def count(*names: str) -> int:
         return sum(int(_field(usage, name) or 0) for name in names)
 
-    read = count("input_tokens", *_CACHED_INPUT) or count("prompt_tokens")
+    # A gateway may add Anthropic's cache fields to `prompt_tokens`, which already includes them.
+    read = count("prompt_tokens") or count("input_tokens", *_CACHED_INPUT)
     written = count("output_tokens") or count("completion_tokens")
     # Some providers report reasoning tokens only in the total. They are billed as output.
-    return Tokens(read, max(written, count("total_tokens") - read))
+    written = max(written, count("total_tokens") - read)
+    # Anthropic bills every iteration, but leaves some, such as compaction, out of the top level.
+    iterations = _field(usage, "iterations")
+    parts = [_tokens_of(one) for one in iterations] if isinstance(iterations, list) else []
+    return Tokens(
+        max(read, sum(one.input for one in parts)), max(written, sum(one.output for one in parts))
+    )
 
 
 def _field(value: object, name: str) -> Any:
@@ -138,7 +146,8 @@ def _is_overload(error: BaseException) -> bool:
     body = getattr(error, "body", None)
     parts = (body, body.get("error")) if isinstance(body, Mapping) else ()  # Anthropic nests it
     codes = [one.get(key) for one in parts if isinstance(one, Mapping) for key in ("code", "type")]
-    if _NO_CREDIT in codes:
+    codes += [_field(_field(one, "details"), "error_code") for one in parts]
+    if any(code in _NO_CREDIT for code in codes):
         return False
     has_code = any(code in OVERLOAD_CODES for code in codes)
     return has_code or getattr(error, "status_code", None) in _OVERLOAD_STATUSES

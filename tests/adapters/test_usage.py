@@ -23,6 +23,19 @@ def charges(budget: Any, usage: object) -> dict[str, int]:
         {"prompt_tokens": 100, "completion_tokens": 5, "total_tokens": 120},  # hidden reasoning
         {"input_tokens": 100, "output_tokens": 20, "cache_read_tokens": 90},
         {"input_tokens": 10, "cache_read_input_tokens": 90, "output_tokens": 20},
+        {"prompt_tokens": 100, "completion_tokens": 20, "cache_read_input_tokens": 90},  # LiteLLM
+        {
+            "input_tokens": 30,
+            "output_tokens": 5,
+            "iterations": [
+                {
+                    "input_tokens": 10,
+                    "cache_read_input_tokens": 60,
+                    "output_tokens": 15,
+                },  # compaction
+                SimpleNamespace(input_tokens=30, output_tokens=5),
+            ],
+        },
         SimpleNamespace(input_tokens=100, output_tokens=20, cache_creation_input_tokens=None),
     ],
 )
@@ -47,3 +60,10 @@ def test_the_error_of_another_library_is_no_overload() -> None:
     error = RuntimeError("too many requests")
     error.status_code, error.__cause__ = 429, error
     assert overloaded(error) is None
+
+
+@pytest.mark.parametrize(("code", "waits"), [("enforced_spend_limit_reached", False), (None, True)])
+def test_a_spending_cap_is_no_overload(code: str | None, waits: bool) -> None:
+    error = type("RateLimitError", (Exception,), {"__module__": "anthropic", "status_code": 429})()
+    error.body = {"error": {"type": "rate_limit_error", "details": {"error_code": code}}}
+    assert (overloaded(error) is not None) is waits
