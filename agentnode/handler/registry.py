@@ -7,7 +7,6 @@ payloads are decoded and results encoded.
 from __future__ import annotations
 
 import inspect
-import typing
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -20,6 +19,7 @@ from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from coord.client import AppVersion, Client, TaskSpec
+from coord.client.serializer.annotations import annotation_of, signature_of
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -145,8 +145,8 @@ class RegistryForm:
         """No handle reads these results, so they need only be convertible to their annotation, and
         one that cannot be used is ignored."""
         try:
-            hints = typing.get_type_hints(annotated(self._function), include_extras=True)
-            kind = ValueType(value_type(hints.get("return", Any)).annotation, strict=False)
+            hint = annotation_of(annotated(self._function), "return", extras=True, search=False)
+            kind = ValueType(value_type(hint).annotation, strict=False)
             kind.check()
         except UNUSABLE:
             return ValueType(Any)
@@ -156,10 +156,10 @@ class RegistryForm:
     def _type(self) -> ValueType:
         # This is done late, because an annotation may name something that the module defines
         # further down.
-        names = list(inspect.signature(self._function).parameters)
+        names = list(signature_of(self._function).parameters)
         if not names:
             return ValueType(Any)
-        return ValueType(typing.get_type_hints(annotated(self._function)).get(names[0], Any))
+        return ValueType(annotation_of(annotated(self._function), names[0]))
 
 
 class Registry:
@@ -296,7 +296,7 @@ def is_async(function: Callable[..., Any]) -> bool:
 
 def _count_parameters(function: Callable[..., Any]) -> int:
     positional = 0
-    for parameter in inspect.signature(function).parameters.values():
+    for parameter in signature_of(function).parameters.values():
         match parameter.kind:
             case parameter.POSITIONAL_ONLY | parameter.POSITIONAL_OR_KEYWORD:
                 if positional < 2 or parameter.default is parameter.empty:

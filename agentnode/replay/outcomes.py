@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
-import typing
+import re
 from collections.abc import Callable
 from types import FunctionType
 from typing import Any, Final
@@ -13,6 +13,7 @@ from agentnode.base.outcome import text_of
 from agentnode.base.ports import JournalEntry
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode
 from agentnode.errors import PermanentError
+from coord.client.serializer.annotations import annotation_of, written_annotations
 
 _BYTES: Final = b"\0"  # precedes an outcome that is not JSON
 _MAX_CACHED: Final = 1_024
@@ -79,17 +80,17 @@ def signal_value(entry: JournalEntry, returns: Any) -> Any:
 
 def return_type(function: Callable[..., Any], name: str) -> Any:
     """Return the annotation by which outcomes are read: Any for those that are plain JSON."""
-    if type(function) is FunctionType and not function.__dict__:
-        one, source, annotations = function, function.__code__, function.__annotations__
-    else:
-        one = annotated(function)
-        source, annotations = getattr(one, "__code__", one), getattr(one, "__annotations__", {})
-    written = annotations.get("return", Any)
+    is_plain = type(function) is FunctionType and not function.__dict__
+    one = function if is_plain else annotated(function)
+    written = written_annotations(one).get("return", Any)
     if written is Any:
         return Any
+    source = getattr(one, "__code__", one)
     key = id(source), id(written)
     known = _return_types.get(key)
     if known is None:
+        if set(re.findall(r"\w+", str(written))).intersection(getattr(source, "co_freevars", ())):
+            return _resolved(one, name)  # each run of the enclosing function has its own classes
         if len(_return_types) >= _MAX_CACHED:
             _return_types.clear()
         known = _return_types[key] = _resolved(one, name), (source, written)
@@ -98,7 +99,7 @@ def return_type(function: Callable[..., Any], name: str) -> Any:
 
 def _resolved(one: Any, name: str) -> Any:
     try:
-        found = typing.get_type_hints(one)["return"]
+        found = annotation_of(one, "return")
         if found in (bytes, type(None)):
             return Any
         ValueType(found).check()

@@ -7,9 +7,7 @@ started worker always tries a parked task."""
 from __future__ import annotations
 
 import hashlib
-import inspect
 import re
-import typing
 from collections.abc import Iterator, Mapping
 from types import CodeType
 from typing import Any, Final
@@ -18,6 +16,7 @@ import pydantic
 
 from agentnode.base.values import UNUSABLE, annotated
 from agentnode.handler.registry import Registry
+from coord.client.serializer.annotations import annotation_of, signature_of
 
 # Addresses of objects, and the ids in the references of pydantic, differ between processes.
 _PER_PROCESS: Final = re.compile(r" at 0x[0-9a-f]+|(?<=:)(?:str:)?\d{6,}")
@@ -33,16 +32,14 @@ def fingerprint_of(registry: Registry) -> str:
 
 
 def _parameters(function: Any) -> Iterator[str]:
-    try:
-        hints = typing.get_type_hints(annotated(function), include_extras=True)
-    except UNUSABLE:
-        hints = {}
-    for name, parameter in inspect.signature(function).parameters.items():
+    for name, parameter in signature_of(function).parameters.items():
         yield f"{name} {parameter.default is parameter.empty}"
+        hint = None
         try:
-            yield from _parts(pydantic.TypeAdapter(hints.get(name, Any)).core_schema)
+            hint = annotation_of(annotated(function), name, extras=True)
+            yield from _parts(pydantic.TypeAdapter(hint).core_schema)
         except UNUSABLE:  # the context, for example
-            yield repr(hints.get(name))
+            yield repr(hint)
 
 
 def _parts(value: object) -> Iterator[str]:

@@ -5,12 +5,12 @@ becomes a placeholder too, and the cluster looks its value up when it creates th
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from agentnode.sdk.fields import TypedInput, annotation_of
 from agentnode.sdk.keys import ArgumentKey, key_of
+from coord.client.serializer.annotations import signature_of
 from coord.workflow.builder import NodeBuilder
 from coord.workflow.computed import KEYS, Place, replace_options
 from coord.workflow.expressions import Field, Input, Item, Items, Placeholder, path_of
@@ -65,7 +65,7 @@ def deferred(source: Any, given: Mapping[str, Any], annotation: Annotations) -> 
         for step in steps:
             traced = traced[step]
     else:
-        names = inspect.signature(source).parameters
+        names = signature_of(source).parameters
         if proxies.keys().isdisjoint(names):
             return None
         traced = source(**{name: proxies.get(name, given[name]) for name in names})

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
 
+from coord.client.serializer.annotations import signature_of
 from coord.workflow.expressions import Placeholder
 
 
@@ -41,7 +41,7 @@ def checked_key(source: object, names: Sequence[str]) -> Key | Placeholder:
     if isinstance(source, ArgumentKey):
         needed = [source.path.partition(".")[0]]
     elif callable(source):
-        needed = list(inspect.signature(source).parameters)
+        needed = list(signature_of(source).parameters)
     else:
         raise TypeError(f'a key must be key("argument") or a function, not {source!r}')
     for name in needed:
@@ -71,7 +71,7 @@ def value_of(source: Key, arguments: Mapping[str, Any]) -> Any:
         raise TypeError(f"{source.what} has a value only in a workflow: use .node() or .map()")
     if isinstance(source, ArgumentKey):
         return _part(source, arguments)
-    return source(**{name: arguments[name] for name in inspect.signature(source).parameters})
+    return source(**{name: arguments[name] for name in signature_of(source).parameters})
 
 
 def _part(source: ArgumentKey, arguments: Mapping[str, Any]) -> Any:

@@ -11,13 +11,11 @@ Several are an object with their names; a list in their order is read too. See
 from __future__ import annotations
 
 import contextlib
-import inspect
 import json
 import typing
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from inspect import Parameter
-from types import SimpleNamespace
 from typing import Any, Final
 
 from agentnode.base.outcome import text_of
@@ -39,6 +37,7 @@ from agentnode.handler.workflow_input import (
 )
 from agentnode.sdk.payloads import PayloadReader
 from coord.client import PayloadForm
+from coord.client.serializer.annotations import annotation_of, signature_of
 from coord.workflow.arguments import joined
 
 _CONTEXTS: Final = ("Context", TaskContext.__name__, AsyncTaskContext.__name__)
@@ -49,7 +48,7 @@ class TaskSignature:
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self._function = function
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         parameters = list(signature.parameters.values())
         self._takes_context = _takes_context(function, parameters)
         self._parameters = parameters[self._takes_context :]
@@ -263,7 +262,8 @@ class TaskSignature:
     def _hints(self) -> Mapping[str, Any]:
         # This is done late, because an annotation may name something that the module defines
         # further down.
-        return typing.get_type_hints(self._function, include_extras=True)
+        names = *self.names, "return"
+        return {name: annotation_of(self._function, name, extras=True) for name in names}
 
 
 def _is_results(annotation: object) -> bool:
@@ -288,10 +288,11 @@ def _is_context(function: Callable[..., Any], parameter: Parameter) -> bool:
     kind = parameter.annotation
     if kind is Parameter.empty:
         return parameter.name == "ctx"
+    if isinstance(kind, typing.ForwardRef):
+        kind = kind.__forward_arg__
     if isinstance(kind, str):
-        holder = SimpleNamespace(__annotations__={parameter.name: kind})
         try:
-            kind = typing.get_type_hints(holder, function.__globals__)[parameter.name]
+            kind = annotation_of(function, parameter.name, search=False)
         except Exception:  # what it names may come later; a context is imported
             return kind.rpartition(".")[2] in _CONTEXTS
     if not (isinstance(kind, type) and issubclass(kind, BaseContext)):

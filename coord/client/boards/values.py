@@ -20,6 +20,7 @@ from types import NoneType
 from typing import Any, Final
 
 from coord.client.boards.types import BoardEntry
+from coord.client.serializer.annotations import annotation_of
 
 _PAUSE_S: Final = (0.002, 0.25)
 _SCALARS: Final = (str, bytes, int, float, NoneType)  # which no function can change in place
@@ -180,10 +181,10 @@ def _check_plain(function: object, what: str) -> None:
 def _return_type(function: Any) -> Any:
     while isinstance(function, functools.partial):
         function = function.func
-    if not inspect.isroutine(function) or "return" not in getattr(function, "__annotations__", ()):
+    if not inspect.isroutine(function):
         return Any
     try:
-        return typing.get_type_hints(function)["return"]
+        return annotation_of(function, "return")
     except NameError as error:
         raise TypeError(
             f"the annotations of {function.__name__} cannot be resolved ({error}): pass returns="
