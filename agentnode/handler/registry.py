@@ -18,7 +18,7 @@ from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_byt
 from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
-from coord.client import AppVersion, Client, TaskSpec
+from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 
 _F = TypeVar("_F", bound=Callable[..., Any])
@@ -55,6 +55,19 @@ class MailboxHandler:
 
     name: str
     spec: TaskSpec
+    prerequisites: Prerequisites
+
+
+@dataclass(frozen=True)
+class Subscriber:
+    """The subscription `name` of a topic, whose messages become tasks in `queue`. `task_of` raises
+    an exception for an invalid message."""
+
+    topic: str
+    name: str
+    queue: str
+    from_end: bool
+    task_of: Callable[[Delivery], TaskSpec]
     prerequisites: Prerequisites
 
 
@@ -173,6 +186,7 @@ class Registry:
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
         self.mailboxes: dict[str, MailboxHandler] = {}
+        self.subscribers: dict[tuple[str, str], Subscriber] = {}  # by topic and name
 
     def task(
         self,

@@ -37,7 +37,7 @@ from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServ
 from agentnode.handler.current import set_current_context
 from agentnode.handler.messages import settle_messages
 from agentnode.handler.parenthood import as_parent
-from agentnode.handler.registry import Handler, MailboxHandler, PutSchedule, Registry
+from agentnode.handler.registry import Handler, MailboxHandler, PutSchedule, Registry, Subscriber
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
 from agentnode.replay.branches import HANDLER_THREAD
@@ -94,6 +94,11 @@ class RegistryRunner:
     def mailboxes(self) -> list[MailboxHandler]:
         """The tasks that messages start."""
         return list(self._registry.mailboxes.values())
+
+    @property
+    def subscribers(self) -> list[Subscriber]:
+        """The subscriptions whose messages become tasks."""
+        return list(self._registry.subscribers.values())
 
     def timeout_ms(self, held: HeldTask) -> int:
         handler = self.handler_of(held)

@@ -18,6 +18,7 @@ from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
 from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
 from agentnode.sdk.signature import TaskSignature
+from agentnode.sdk.subscriptions import check_subscription
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
 from coord.client import Client, Credentials
 from coord.client.mailboxes.types import check_mailbox
@@ -154,6 +155,58 @@ class Agent:
                 raise ValueError(f"two agents are declared for mailbox {mailbox!r}")
             declared = task(function)
             self.registry.mailboxes[mailbox] = declared.as_mailbox_handler(mailbox)
+            return declared
+
+        return Declaration(add)
+
+    def subscribe(
+        self,
+        topic: str,
+        /,
+        *,
+        subscription: str = "",
+        ordered: bool = True,
+        from_end: bool = False,
+        name: str = "",
+        aliases: Iterable[str] = (),
+        permanent: tuple[type[BaseException], ...] = (),
+        process: bool = False,
+        durable_output: bool = False,
+        **options: Unpack[FunctionOptions],
+    ) -> Declaration:
+        """Run exactly one task for each message of a topic: `@agent.subscribe("orders")`.
+
+        The function's argument is the message's value. A value that does not match its annotation
+        becomes a dead letter. Messages with the same key run one at a time and in order, unless
+        `ordered` is false.
+
+        `subscription` names the position in the topic, and defaults to the task's name. A new
+        subscription starts at the oldest retained message, or with `from_end` at the next one. The
+        other options are those of `task`.
+        """
+        check_subscription(topic, subscription, ordered, options)
+        aliases = checked_aliases(aliases)
+        if aliases and not subscription:
+            raise TypeError(
+                "a renamed subscriber would process the topic's messages again: keep its position"
+                f" with subscription={aliases[0]!r}"
+            )
+        task = self.task(
+            name=name,
+            aliases=aliases,
+            permanent=permanent,
+            process=process,
+            durable_output=durable_output,
+            **options,
+        )
+
+        def add(function: Callable[..., Any]) -> Any:
+            declared = task(function)
+            names = topic, subscription or declared.name
+            if names in self.registry.subscribers:
+                raise ValueError(f"two tasks use subscription {names[1]!r} of topic {topic!r}")
+            subscriber = declared.as_subscriber(*names, ordered=ordered, from_end=from_end)
+            self.registry.subscribers[names] = subscriber
             return declared
 
         return Declaration(add)

@@ -12,7 +12,7 @@ from agentnode.base.prerequisites import Prerequisites, limits_defined
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.draft import is_drawing
 from agentnode.handler.parenthood import in_handler, submit_as_child
-from agentnode.handler.registry import MailboxHandler
+from agentnode.handler.registry import MailboxHandler, Subscriber
 from agentnode.handler.results import Result, Results
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
@@ -21,6 +21,7 @@ from agentnode.sdk.large_arguments import submit_in_batches
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
+from agentnode.sdk.subscriptions import MessageTasks
 from coord.client import Client, PayloadForm, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
 from coord.client.transport.errors import NotFoundError
@@ -215,6 +216,13 @@ class TaskFunction(Generic[P, R]):
             ) from None
         spec = spec_of({**self._options, "payload_form": PayloadForm.NONE}, b"", given)
         return MailboxHandler(name, spec, Prerequisites(rates=rates_of(self._options)))
+
+    def as_subscriber(self, topic: str, name: str, *, ordered: bool, from_end: bool) -> Subscriber:
+        """Describe the tasks that a subscription starts. Raises TypeError if this function cannot
+        take a message."""
+        tasks = MessageTasks(self._signature, self._options, ordered)
+        needed = Prerequisites(rates=rates_of(self._options))
+        return Subscriber(topic, name, self._options["queue"], from_end, tasks, needed)
 
     def handle(self, task_id: str) -> Handle[R]:
         """Return a handle to an existing task, such as one submitted by another process."""

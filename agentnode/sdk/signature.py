@@ -78,6 +78,10 @@ class TaskSignature:
         bound.apply_defaults()
         return bound.arguments
 
+    def given_in(self, payload: bytes, form: PayloadForm) -> Mapping[str, Any]:
+        """Do the same for a payload. Raises ValueError or TypeError if it does not fit."""
+        return self.given(*self._reader.read(payload, form))
+
     def names_of(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Mapping[str, Any]:
         """Return the arguments of a call by their names, without defaults."""
         return self._signature.bind(*args, **kwargs).arguments
@@ -129,7 +133,7 @@ class TaskSignature:
     def rewritten(self, payload: bytes, form: PayloadForm) -> bytes:
         """Return a payload as this signature writes it, with its defaults. Raises ValueError or
         TypeError if it does not fit."""
-        return self.payload(self.given(*self._reader.read(payload, form)))
+        return self.payload(self.given_in(payload, form))
 
     def _written(self, name: str, write: Callable[[Any], bytes], value: object) -> bytes:
         try:

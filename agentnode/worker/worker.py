@@ -52,6 +52,7 @@ from agentnode.worker.mailbox_agents import declare_agents
 from agentnode.worker.offer import Offer
 from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
+from agentnode.worker.subscribers import serve_subscribers
 from coord import clock
 from coord.client import Client
 from coord.tracing.active import active_tracer
@@ -194,12 +195,15 @@ class Worker:
             if one.spec.queue in self._config.queues
         ]
         declaring = asyncio.create_task(declare_agents(services.client(), agents))
+        subscribers = getattr(self._runner, "subscribers", ())
+        subscribers = [one for one in subscribers if one.queue in self._config.queues]
+        dispatching = asyncio.create_task(serve_subscribers(services.client(), subscribers))
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)
         finally:
             self._charges.close()
-            await _end(offering, storing, declaring)
+            await _end(offering, storing, declaring, dispatching)
 
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
         """Wait until the cluster knows what this worker offers, before it claims anything."""

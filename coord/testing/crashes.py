@@ -35,6 +35,7 @@ _TOLD: Final[dict[str, Callable[..., str]]] = {
     "charge": lambda task, *_: f"the charges of {task.type or task.task_id}",
     "complete": lambda task, *_: f"the result of {task.type or task.task_id}",
     "restart": lambda task, *_: f"the restart of {task.type or task.task_id}",
+    "dispatch": lambda pairs: f"the tasks for messages of {pairs[0][0].topic}",
     "fail": lambda task, *_: f"the failure of {task.type or task.task_id}",
 }
 
@@ -106,6 +107,7 @@ class ExposedTasks:
 
     def __init__(self, tasks: Any, pass_point: Callable[[str], Awaitable[None]]) -> None:
         self._tasks, self._pass_point = tasks, pass_point
+        self.get = tasks.get
 
     def work(self, *args: Any, **options: Any) -> ExposedWork:
         """See `Tasks.work`."""

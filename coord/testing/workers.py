@@ -144,7 +144,8 @@ class _ExposedClient:
         self.tasks = ExposedTasks(client.tasks, pass_point)
         self.journal = Exposed(client.journal, pass_point)
         self.limits = Exposed(client.limits, pass_point)
-        self.mailboxes = client.mailboxes
+        self.topics = Exposed(client.topics, pass_point)
+        self.mailboxes, self.queues = client.mailboxes, client.queues
         self.workers, self.kv = client.workers, client.kv
         self.workflows, self.report_stuck = client.workflows, client.report_stuck
         self.auth, self.blobs = client.auth, client.blobs

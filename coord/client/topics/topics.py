@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
+from coord.client.task_spec import TaskSpec
 from coord.client.tasks.batching import MAX_BATCH_ITEMS, Batcher
 from coord.client.topics import methods, reading
 from coord.client.topics.consumer import Consumer
@@ -22,6 +23,7 @@ from coord.client.topics.convert import (
     with_values,
 )
 from coord.client.topics.deliveries import Deliveries, Source
+from coord.client.topics.dispatching import Dispatcher
 from coord.client.topics.types import (
     DeadLetter,
     Delivery,
@@ -50,6 +52,7 @@ class Topics:
             self._send, of_one=(PermissionDeniedError,)
         )
         self._deliveries = Deliveries(core)
+        self._dispatcher = Dispatcher(core)
         self._consumers: builtins.list[Consumer] = []
 
     async def create(
@@ -301,6 +304,14 @@ class Topics:
         delivered again since; the others are still acknowledged."""
         several = (deliveries,) if isinstance(deliveries, Delivery) else deliveries
         await self._deliveries.settle([(one, ack_of(one)) for one in several], timeout_ms)
+
+    async def dispatch(
+        self, pairs: Sequence[tuple[Delivery, TaskSpec]], *, timeout_ms: int | None = None
+    ) -> builtins.list[str]:
+        """Acknowledge each delivery and submit its task in one atomic write, and return the task
+        IDs. If a message was already acknowledged or delivered again, the call fails with
+        DELIVERY_LOST and changes nothing. `@agent.subscribe` is built on this."""
+        return await self._dispatcher.dispatch(pairs, timeout_ms)
 
     async def nack(
         self,
