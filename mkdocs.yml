@@ -57,6 +57,7 @@ nav:
       - Messages and shared state:
           - guides/mailboxes.md
           - guides/topics.md
+          - guides/subscribers.md
           - guides/board.md
           - guides/locks.md
           - guides/watches.md
