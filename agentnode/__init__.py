@@ -8,6 +8,7 @@ import agentnode.command  # noqa: F401
 from agentnode.base.durations import days, hours, minutes, permille, seconds
 from agentnode.config import WorkerConfig
 from agentnode.errors import (
+    ApprovalRejectedError,
     InsideStepError,
     InvalidMessageError,
     NotConnectedError,
@@ -52,6 +53,7 @@ from coord.workflow.problems import DefinitionWarning
 
 __all__ = [
     "Agent",
+    "ApprovalRejectedError",
     "AsyncTaskContext",
     "BlockingChildHandle",
     "BlockingTaskBoard",

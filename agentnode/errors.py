@@ -32,6 +32,19 @@ class InvalidMessageError(PermanentError):
     so a handler that catches this error can continue with the next one."""
 
 
+class ApprovalRejectedError(PermanentError):
+    """A person has rejected the content of `ctx.approve`. `by` and `reason` may be empty. Unless
+    the handler catches this error, the task is dead."""
+
+    def __init__(self, name: str, by: str = "", reason: str = "") -> None:
+        super().__init__(name, by, reason)
+        self.name, self.by, self.reason = name, by, reason
+
+    def __str__(self) -> str:
+        text = f"approval {self.name!r} was rejected" + (f" by {self.by}" if self.by else "")
+        return f"{text}: {self.reason}" if self.reason else text
+
+
 class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
     """Raise this in a handler to end the attempt and retry after `after_ms`."""
 

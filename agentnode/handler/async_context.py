@@ -19,6 +19,7 @@ from typing import Any, ParamSpec, TypeVar, Unpack, overload
 from agentnode.base import limits as limit_use
 from agentnode.base.durations import Duration
 from agentnode.handler import child_handles
+from agentnode.handler.approvals import Approval
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.board import TaskBoard
 from agentnode.handler.board_calls import BoardCalls
@@ -144,6 +145,14 @@ class AsyncTaskContext(BaseContext):
         """Wait for the first of several signals, and return its (name, value). See
         `TaskContext.wait`."""
         return waiting.next_event(self._run, self._run.origin(), signals, returns, options)
+
+    @returns_coroutine
+    def approve(
+        self, name: str, content: _T, roles: Iterable[str] = (), timeout_ms: Duration | None = None
+    ) -> Coroutine[Any, Any, _T]:
+        """Ask a person to approve `content`, and return what they approved. Cancelling the call
+        withdraws the request. See `TaskContext.approve`."""
+        return watched(self._run, Approval(self._run).approve(name, content, roles, timeout_ms))
 
     @returns_coroutine
     def sleep(

@@ -20,6 +20,7 @@ from agentnode.base import limits as limit_use
 from agentnode.base.durations import Duration
 from agentnode.errors import TaskCancelledError
 from agentnode.handler import child_handles
+from agentnode.handler.approvals import Approval
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.board import BlockingTaskBoard
 from agentnode.handler.board_calls import BoardCalls
@@ -160,6 +161,23 @@ class TaskContext(BaseContext):
     def wait_any(self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]) -> Event:
         """Wait for the first of several signals, and return its (name, value). See `wait`."""
         return self._wait(signals, returns, options)
+
+    def approve(
+        self, name: str, content: _T, roles: Iterable[str] = (), timeout_ms: Duration | None = None
+    ) -> _T:
+        """Ask a person to approve `content`, and return what they approved. The task suspends as in
+        `wait`. Decide in the dashboard, with `coord task approve` or with `client.tasks.decide`.
+
+        The content is recorded as bytes or JSON, and must be the same when the handler restarts, so
+        compute it in steps. In a secured cluster, deciding requires one of the `roles` or, without
+        any, permission to submit to the task's queue.
+
+        Raises ApprovalRejectedError if it is rejected, and WaitTimeoutError after `timeout_ms`.
+        """
+        self._check_process()
+        call = Approval(self._run, self._on_loop)
+        approved: _T = blocking(call.approve(name, content, roles, timeout_ms))
+        return approved
 
     def sleep(self, duration_ms: Duration, **options: Unpack[SleepOptions]) -> None:
         """Sleep durably, suspending the task as `wait` does. The first call fixes the deadline, so

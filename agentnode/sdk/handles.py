@@ -11,7 +11,7 @@ from agentnode.base.values import ValueType
 from agentnode.handler.child_handles import ChildHandle, in_order_of_ending
 from agentnode.handler.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
-from coord.client import OutputChunk, OutputEvent, Task, TaskState
+from coord.client import OutputChunk, OutputEvent, Task, TaskApproval, TaskState
 from coord.client.tasks.convert import result_of
 from coord.terminal.progress import progress_bar
 
@@ -83,6 +83,31 @@ class Handle(Generic[R]):
         waiting for it. A repeated signal with the same `signal_id` is ignored."""
         client = await self._connections.client()
         return await client.tasks.signal(self.task_id, name, value, signal_id=signal_id)
+
+    async def wait_for_approval(
+        self, name: str, *, timeout_ms: Duration | None = None
+    ) -> TaskApproval:
+        """Wait until the task calls `ctx.approve` with this name, and return the request. Raises
+        FailedPreconditionError if the task finishes first, and DeadlineError after `timeout_ms`."""
+        tasks = (await self._connections.client()).tasks
+        with slot_lent():
+            return await tasks.wait_for_approval(self.task_id, name, wait_ms=to_ms(timeout_ms))
+
+    async def decide(
+        self,
+        name: str,
+        approve: bool = True,
+        *,
+        request_id: int = 0,
+        by: str = "",
+        reason: str = "",
+    ) -> int:
+        """Approve or reject a pending call of `ctx.approve`, as `client.tasks.decide` does. The
+        call fails if the task has not asked yet; see `wait_for_approval`."""
+        tasks = (await self._connections.client()).tasks
+        return await tasks.decide(
+            self.task_id, name, approve=approve, request_id=request_id, by=by, reason=reason
+        )
 
     async def fork(self, *, after: int, idempotency_key: str = "") -> Handle[R]:
         """Submit a copy of the task that keeps the first `after` journal entries, and return its

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
 from coord.backup.manifest import BackupInfo, Manifest
+from coord.client.approval_types import TaskApproval
 from coord.client.auth_types import (
     AuditPage,
     AuditRecord,
@@ -338,6 +339,7 @@ __all__ = [
     "SubscriptionInfo",
     "SubscriptionSettings",
     "Task",
+    "TaskApproval",
     "TaskExplanation",
     "TaskFailedError",
     "TaskFilter",

@@ -33,6 +33,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_NODE_NOT_FOUND: _ClassVar[Reason]
     REASON_WORKFLOW_ENDED: _ClassVar[Reason]
     REASON_NODE_NOT_OPEN: _ClassVar[Reason]
+    REASON_APPROVAL_NOT_PENDING: _ClassVar[Reason]
     REASON_ALREADY_DECIDED: _ClassVar[Reason]
     REASON_LOCK_NOT_FOUND: _ClassVar[Reason]
     REASON_SCHEDULE_NOT_FOUND: _ClassVar[Reason]
@@ -120,6 +121,7 @@ REASON_DEFINITION_NOT_FOUND: Reason
 REASON_NODE_NOT_FOUND: Reason
 REASON_WORKFLOW_ENDED: Reason
 REASON_NODE_NOT_OPEN: Reason
+REASON_APPROVAL_NOT_PENDING: Reason
 REASON_ALREADY_DECIDED: Reason
 REASON_LOCK_NOT_FOUND: Reason
 REASON_SCHEDULE_NOT_FOUND: Reason

@@ -58,3 +58,125 @@ class SignalResponse(_message.Message):
     known: bool
     woken: bool
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., known: bool = ..., woken: bool = ...) -> None: ...
+
+class RequestApprovalRequest(_message.Message):
+    __slots__ = ("header", "call", "name", "content", "summary", "roles", "timeout_ms")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    ROLES_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    call: _journal_pb2.JournalCall
+    name: str
+    content: bytes
+    summary: str
+    roles: _containers.RepeatedScalarFieldContainer[str]
+    timeout_ms: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., name: _Optional[str] = ..., content: _Optional[bytes] = ..., summary: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+
+class RequestApprovalResponse(_message.Message):
+    __slots__ = ("header", "recorded")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RECORDED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    recorded: _journal_pb2.JournalEntry
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
+
+class WithdrawApprovalRequest(_message.Message):
+    __slots__ = ("header", "call", "reopen")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    REOPEN_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    call: _journal_pb2.JournalCall
+    reopen: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., reopen: bool = ...) -> None: ...
+
+class WithdrawApprovalResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class DecideApprovalRequest(_message.Message):
+    __slots__ = ("header", "task_id", "name", "approve", "request_id", "by", "reason")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    APPROVE_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    name: str
+    approve: bool
+    request_id: int
+    by: str
+    reason: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., approve: bool = ..., request_id: _Optional[int] = ..., by: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class DecideApprovalResponse(_message.Message):
+    __slots__ = ("header", "request_id")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    request_id: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., request_id: _Optional[int] = ...) -> None: ...
+
+class ListTaskApprovalsRequest(_message.Message):
+    __slots__ = ("task_id", "type", "decidable", "limit", "next_revision", "next_entry")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    DECIDABLE_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
+    NEXT_ENTRY_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    type: str
+    decidable: bool
+    limit: int
+    next_revision: int
+    next_entry: int
+    def __init__(self, task_id: _Optional[str] = ..., type: _Optional[str] = ..., decidable: bool = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ...) -> None: ...
+
+class TaskApproval(_message.Message):
+    __slots__ = ("task_id", "queue", "type", "name", "request_id", "entry", "summary", "since_unix_ms", "due_unix_ms", "roles", "cannot_decide")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    DUE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    ROLES_FIELD_NUMBER: _ClassVar[int]
+    CANNOT_DECIDE_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    queue: str
+    type: str
+    name: str
+    request_id: int
+    entry: int
+    summary: str
+    since_unix_ms: int
+    due_unix_ms: int
+    roles: _containers.RepeatedScalarFieldContainer[str]
+    cannot_decide: str
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., name: _Optional[str] = ..., request_id: _Optional[int] = ..., entry: _Optional[int] = ..., summary: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., cannot_decide: _Optional[str] = ...) -> None: ...
+
+class ListTaskApprovalsResponse(_message.Message):
+    __slots__ = ("header", "pending", "next_revision", "next_entry")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
+    NEXT_ENTRY_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    pending: _containers.RepeatedCompositeFieldContainer[TaskApproval]
+    next_revision: int
+    next_entry: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[TaskApproval, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ...) -> None: ...

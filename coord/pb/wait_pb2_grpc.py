@@ -45,6 +45,26 @@ class WaitsStub(object):
                 request_serializer=coord_dot_v1_dot_wait__pb2.SignalRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_wait__pb2.SignalResponse.FromString,
                 _registered_method=True)
+        self.RequestApproval = channel.unary_unary(
+                '/coord.v1.Waits/RequestApproval',
+                request_serializer=coord_dot_v1_dot_wait__pb2.RequestApprovalRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_wait__pb2.RequestApprovalResponse.FromString,
+                _registered_method=True)
+        self.WithdrawApproval = channel.unary_unary(
+                '/coord.v1.Waits/WithdrawApproval',
+                request_serializer=coord_dot_v1_dot_wait__pb2.WithdrawApprovalRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_wait__pb2.WithdrawApprovalResponse.FromString,
+                _registered_method=True)
+        self.DecideApproval = channel.unary_unary(
+                '/coord.v1.Waits/DecideApproval',
+                request_serializer=coord_dot_v1_dot_wait__pb2.DecideApprovalRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_wait__pb2.DecideApprovalResponse.FromString,
+                _registered_method=True)
+        self.ListApprovals = channel.unary_unary(
+                '/coord.v1.Waits/ListApprovals',
+                request_serializer=coord_dot_v1_dot_wait__pb2.ListTaskApprovalsRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_wait__pb2.ListTaskApprovalsResponse.FromString,
+                _registered_method=True)
 
 
 class WaitsServicer(object):
@@ -67,6 +87,35 @@ class WaitsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RequestApproval(self, request, context):
+        """Asks a person to approve some content. The caller must hold the task. It then waits for the
+        signal that the recorded entry names, whose value is JSON with `approved`, `by` and `reason`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def WithdrawApproval(self, request, context):
+        """Withdraws a request that the handler no longer waits for. The caller must hold the task.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DecideApproval(self, request, context):
+        """Approves or rejects a pending request. The first decision is final.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListApprovals(self, request, context):
+        """Lists the pending requests in the queues that the caller may read, newest task first.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WaitsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -79,6 +128,26 @@ def add_WaitsServicer_to_server(servicer, server):
                     servicer.Signal,
                     request_deserializer=coord_dot_v1_dot_wait__pb2.SignalRequest.FromString,
                     response_serializer=coord_dot_v1_dot_wait__pb2.SignalResponse.SerializeToString,
+            ),
+            'RequestApproval': grpc.unary_unary_rpc_method_handler(
+                    servicer.RequestApproval,
+                    request_deserializer=coord_dot_v1_dot_wait__pb2.RequestApprovalRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_wait__pb2.RequestApprovalResponse.SerializeToString,
+            ),
+            'WithdrawApproval': grpc.unary_unary_rpc_method_handler(
+                    servicer.WithdrawApproval,
+                    request_deserializer=coord_dot_v1_dot_wait__pb2.WithdrawApprovalRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_wait__pb2.WithdrawApprovalResponse.SerializeToString,
+            ),
+            'DecideApproval': grpc.unary_unary_rpc_method_handler(
+                    servicer.DecideApproval,
+                    request_deserializer=coord_dot_v1_dot_wait__pb2.DecideApprovalRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_wait__pb2.DecideApprovalResponse.SerializeToString,
+            ),
+            'ListApprovals': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListApprovals,
+                    request_deserializer=coord_dot_v1_dot_wait__pb2.ListTaskApprovalsRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_wait__pb2.ListTaskApprovalsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -136,6 +205,114 @@ class Waits(object):
             '/coord.v1.Waits/Signal',
             coord_dot_v1_dot_wait__pb2.SignalRequest.SerializeToString,
             coord_dot_v1_dot_wait__pb2.SignalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RequestApproval(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Waits/RequestApproval',
+            coord_dot_v1_dot_wait__pb2.RequestApprovalRequest.SerializeToString,
+            coord_dot_v1_dot_wait__pb2.RequestApprovalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WithdrawApproval(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Waits/WithdrawApproval',
+            coord_dot_v1_dot_wait__pb2.WithdrawApprovalRequest.SerializeToString,
+            coord_dot_v1_dot_wait__pb2.WithdrawApprovalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DecideApproval(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Waits/DecideApproval',
+            coord_dot_v1_dot_wait__pb2.DecideApprovalRequest.SerializeToString,
+            coord_dot_v1_dot_wait__pb2.DecideApprovalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListApprovals(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Waits/ListApprovals',
+            coord_dot_v1_dot_wait__pb2.ListTaskApprovalsRequest.SerializeToString,
+            coord_dot_v1_dot_wait__pb2.ListTaskApprovalsResponse.FromString,
             options,
             channel_credentials,
             insecure,

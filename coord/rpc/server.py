@@ -61,6 +61,7 @@ from coord.rpc.services.locks import LockService
 from coord.rpc.services.schedules import ScheduleService
 from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
+from coord.rpc.services.tasks.approvals import ApprovalService
 from coord.rpc.services.tasks.bulk import BulkService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
@@ -99,6 +100,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     TaskService,
     LockService,
     JournalService,
+    ApprovalService,
     TopicService,
     MailboxService,
     SchedulingService,

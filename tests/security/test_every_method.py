@@ -86,6 +86,10 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Output/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Journal/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Waits/Suspend": ("worker", {**TASK, "key": "k", "timeout_ms": 10}),
+    "coord.v1.Waits/RequestApproval": ("worker", {"call": {**TASK, "key": "k"}, "name": "n"}),
+    "coord.v1.Waits/WithdrawApproval": ("worker", {"call": {**TASK, "key": "k"}}),
+    "coord.v1.Waits/DecideApproval": (KNOWN, {"task_id": "t1", "name": "n"}),
+    "coord.v1.Waits/ListApprovals": ("reader", {}),
     "coord.v1.Waits/Signal": (
         "submitter",
         {"task_id": "t1", "name": "s", "signal_id": "1"},

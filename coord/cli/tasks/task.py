@@ -11,6 +11,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.approvals import approvals, approve, reject
 from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
 from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
@@ -139,6 +140,11 @@ async def cancel(
     async with cli.client() as client:
         state = await client.tasks.cancel(task_id, reason=reason)
     report_state(cli, task_id, str(state))
+
+
+remote(app, "approvals")(approvals)
+remote(app, "approve")(approve)
+remote(app, "reject")(reject)
 
 
 @remote(app, "signal")

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import aclosing
+from contextlib import aclosing, suppress
+from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
@@ -12,6 +13,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import bytes_cell, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.approvals import approval_table
 from coord.cli.tasks.bulk_actions import workflow_app
 from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.wait import LONGEST_WAIT_MS
@@ -40,7 +42,13 @@ from coord.cli.workflows.views import (
     workflow_table,
 )
 from coord.cli.workflows.watch import watch
-from coord.client import Workflow, WorkflowState
+from coord.client import (
+    PermissionDeniedError,
+    TaskApproval,
+    UnimplementedError,
+    Workflow,
+    WorkflowState,
+)
 from coord.terminal.options import whole
 
 STATES = tuple(str(state) for state in WorkflowState if state)
@@ -220,14 +228,29 @@ async def approvals(
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List pending decisions: open approvals, and dead tasks with on_exhausted: ask."""
-    allowed = staleness(stale, max_stale_ms)
+    """List pending decisions: open approvals, and dead tasks with on_exhausted: ask.
+
+    Without --name, the approvals that tasks wait for follow; see `coord task approvals`."""
+    allowed, of_tasks = staleness(stale, max_stale_ms), list[TaskApproval]()
     async with cli.client() as client:
         found = await client.workflows.approvals(name, limit=limit, decidable=mine, stale=allowed)
+        if not name:
+            with suppress(PermissionDeniedError, UnimplementedError):  # the latter in an upgrade
+                of_tasks = await client.tasks.approvals(decidable=mine, limit=limit, stale=allowed)
     if cli.out.is_json:
-        cli.out.json({"approvals": [pending_json(one) for one in found], **age_json(allowed)})
+        tasks = {"task_approvals": [asdict(one) for one in of_tasks]} if of_tasks else {}
+        cli.out.json(
+            {"approvals": [pending_json(one) for one in found], **tasks, **age_json(allowed)}
+        )
     else:
-        cli.out.table(PENDING_ROW, [pending_row(one) for one in found], "no pending decisions")
+        if found or not of_tasks:
+            cli.out.table(PENDING_ROW, [pending_row(one) for one in found], "no pending decisions")
+        if found and of_tasks:
+            cli.out.line("")
+        if of_tasks:
+            approval_table(cli.out, of_tasks)
+    if len(of_tasks) == limit:
+        note(f"showing the first {limit:,} approvals of tasks; raise --limit")
     if len(found) == limit:
         note(f"showing the first {limit:,}; raise --limit or filter with --name")
     show_age(allowed)

@@ -9,10 +9,19 @@ from google.protobuf.message import Message
 from coord.codec.compressed import Compressible
 from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, row_of
-from coord.codec.tasks.journal_entries import entry_message
+from coord.codec.tasks.journal_entries import entry_message, recorded_message
 from coord.core.base.limits import LIMITS
+from coord.core.journal.approvals import APPROVALS_LEVEL
+from coord.core.journal.calls import JournalCall, Recorded
 from coord.core.journal.queries import entry_of
 from coord.core.tasks.records import serial_of
+from coord.core.waits.approvals import (
+    MAX_ROLES,
+    ApprovalDecided,
+    DecideApproval,
+    RequestApproval,
+    WithdrawApproval,
+)
 from coord.core.waits.commands import Signalled, SignalTask, Waited, WaitTask
 from coord.pb import wait_pb2 as pb
 
@@ -22,6 +31,9 @@ class WaitKind(Kind):
 
     WAIT_TASK = 110
     SIGNAL_TASK = 111
+    REQUEST_APPROVAL = 470
+    WITHDRAW_APPROVAL = 471
+    DECIDE_APPROVAL = 472
 
 
 def _wait(m: pb.SuspendRequest) -> WaitTask:
@@ -40,6 +52,22 @@ def _waited(command: WaitTask, reply: Waited, lookup: Lookup) -> Message:
     )
 
 
+def _call(m: pb.RequestApprovalRequest | pb.WithdrawApprovalRequest) -> JournalCall:
+    return JournalCall(m.call.task_id, m.call.fencing_token, m.call.key)
+
+
+def _request(m: pb.RequestApprovalRequest) -> RequestApproval:
+    return RequestApproval(m.name, m.content, m.summary, tuple(m.roles), m.timeout_ms, _call(m))
+
+
+def _requested(command: RequestApproval, reply: Recorded, lookup: Lookup) -> Message:
+    return pb.RequestApprovalResponse(recorded=recorded_message(command.call, reply.number, lookup))
+
+
+def _withdraw(m: pb.WithdrawApprovalRequest) -> WithdrawApproval:
+    return WithdrawApproval(m.reopen, _call(m))
+
+
 ROWS: Final = (
     row_of(
         WaitKind.WAIT_TASK,
@@ -56,4 +84,14 @@ ROWS: Final = (
         level=4,
         compressible=Compressible("", "value"),
     ),
+    row_of(
+        WaitKind.REQUEST_APPROVAL,
+        RequestApproval,
+        _request,
+        _requested,
+        level=APPROVALS_LEVEL,
+        counted=(Counted("roles", MAX_ROLES),),
+    ),
+    row_of(WaitKind.WITHDRAW_APPROVAL, WithdrawApproval, _withdraw, level=APPROVALS_LEVEL),
+    row_of(WaitKind.DECIDE_APPROVAL, DecideApproval, reply=ApprovalDecided, level=APPROVALS_LEVEL),
 )

@@ -64,6 +64,7 @@ class Reason(StrEnum):
     NODE_NOT_FOUND = "NODE_NOT_FOUND"  # of a workflow
     WORKFLOW_ENDED = "WORKFLOW_ENDED"  # or is about to; metadata: state
     NODE_NOT_OPEN = "NODE_NOT_OPEN"  # metadata: state
+    APPROVAL_NOT_PENDING = "APPROVAL_NOT_PENDING"  # of a task; metadata: why
     ALREADY_DECIDED = "ALREADY_DECIDED"  # otherwise, by the same user
 
 

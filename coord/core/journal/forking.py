@@ -18,6 +18,7 @@ from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
 from coord.core.cache.state import takes_turns
 from coord.core.domain import CommandSpec, always
+from coord.core.journal.approvals import requests_of
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables, add_entry
 from coord.core.state import State
@@ -32,6 +33,7 @@ from coord.core.tasks.retention import has_payload
 from coord.core.tasks.spec import TaskSpec
 
 _FORK: Final = "task_fork"
+_REUSE: Final = "forked_approval"
 _SOURCE_LABEL: Final = "forked_from"
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
@@ -100,6 +102,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     length = 0 if journal is None else journal.last
     blobs = tables.tasks.blobs
     refused = _check(tables, source, length, command) or check_upload(ctx, blobs, command.payload)
+    refused = refused or _check_approvals(ctx, tables, source, command.after)
     if refused is not None:
         return refused
     entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
@@ -137,6 +140,27 @@ def _check(tables: JournalTables, source: Task, length: int, command: ForkTask) 
         )
         if link.called and runs:
             return _refusal(source, "child")
+    return None
+
+
+def _check_approvals(
+    ctx: Context, tables: JournalTables, source: Task, after: int
+) -> Rejected | None:
+    """A fork acts again on each approval that it inherits, so the caller needs their roles."""
+    if ctx.caller is None:
+        return None
+    for request in requests_of(tables, source.serial):
+        terms, decision = request.terms, request.decision
+        is_inherited = decision is not None and decision.approved and decision.number <= after
+        if is_inherited and terms.roles and not terms.admit(ctx.caller, source.queue[0]):
+            return refuse(
+                Reason.PERMISSION_DENIED,
+                ("after", str(request.number - 1)),
+                ("name", request.name),
+                ("of", _REUSE),
+                ("roles", " or ".join(terms.roles)),
+                ("user", ctx.caller.user),
+            )
     return None
 
 
@@ -208,7 +232,17 @@ def _refusal_text(values: Values) -> str:
     return f"task {values['task_id']} cannot be forked: {why}"
 
 
-SENTENCES: Final[Mapping[Case, Sentence]] = {(Reason.INVALID_ARGUMENT, _FORK): _refusal_text}
+def _reuse_text(values: Values) -> str:
+    return (
+        f"user {values['user']!a} may not reuse approval {values['name']!a} in a fork, because it"
+        f" requires the role {values['roles']}: fork after entry {values['after']} to ask again"
+    )
+
+
+SENTENCES: Final[Mapping[Case, Sentence]] = {
+    (Reason.INVALID_ARGUMENT, _FORK): _refusal_text,
+    (Reason.PERMISSION_DENIED, _REUSE): _reuse_text,
+}
 
 FORK: Final = CommandSpec(
     ForkTask,

@@ -154,12 +154,18 @@ def _discard(
             signal = [taken[entry.signal].popleft()] if taken.get(entry.signal) else []
             if number in numbers or (number > command.note and entry.signal in names):
                 numbers.update([number, *signal])
+    # An approval is decided only once, so a request that stays keeps its decision.
+    requests = journal.approvals or {}
+    kept = {name: number for name, number in requests.items() if number not in numbers}
+    journal.approvals = kept or None
     for number in sorted(numbers):
-        if not tables.entries[task.serial, number].is_discarded:
+        entry = tables.entries[task.serial, number]
+        if not entry.is_discarded and entry.signal not in kept:
             _discard_entry(ctx, tables, task, journal, number)
     if journal.signals is not None:
         for name in command.signals:
-            journal.signals.unread.pop(name, None)
+            if name not in kept:
+                journal.signals.unread.pop(name, None)
 
 
 def _discard_entry(

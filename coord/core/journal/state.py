@@ -13,6 +13,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sharded import ShardedDict
+from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
 from coord.core.tasks.accounting import grow_journal
@@ -22,6 +23,7 @@ from coord.core.tasks.tables import TaskTables
 ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500
 RESTART_KEY: Final = "restart\x1frestart;"  # of the first entry after a restart
+APPROVAL: Final = "$approval:"  # begins the signals of `coord.core.journal.approvals`
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 
 
@@ -88,7 +90,7 @@ class Signals:
 class Journal:
     """The index of one task's entries, which is derived from them."""
 
-    __slots__ = ("effects", "last", "open", "saved", "signals", "steps", "waits")
+    __slots__ = ("approvals", "effects", "last", "open", "saved", "signals", "steps", "waits")
 
     def __init__(self) -> None:
         self.steps: dict[str, int] = {}  # numbers by key
@@ -96,6 +98,7 @@ class Journal:
         self.open: set[int] = set()  # effects that were begun and not ended; sort before walking
         self.waits: dict[str, int] = {}  # those that have ended
         self.signals: Signals | None = None  # once there are some
+        self.approvals: dict[str, int] | None = None  # requests, by the signals that decide them
         self.last = 0
         self.saved = 0  # the sum of `saved_bytes` over the outcomes
 
@@ -105,6 +108,9 @@ class Journal:
         state = entry.state
         if state == _STEP:
             self.steps[entry.key] = number
+            if entry.signal and entry.signal.startswith(APPROVAL):
+                self.approvals = self.approvals or {}
+                self.approvals[entry.signal] = number
         elif state in _EFFECTS:
             self.effects[entry.key] = number
             if state == _BEGUN:
@@ -142,7 +148,7 @@ def _decode_entry(row: GivenRow) -> tuple[EntryId, Entry]:
 class JournalTables:
     """The entries of all journals, sorted by task and number."""
 
-    __slots__ = ("entries", "journals", "tasks")
+    __slots__ = ("entries", "journals", "tasks", "undecided")
 
     def __init__(self, tasks: TaskTables) -> None:
         self.tasks = tasks
@@ -151,6 +157,7 @@ class JournalTables:
         )
         # ---- derived
         self.journals: ShardedDict[int, Journal] = ShardedDict()  # by the serials of tasks
+        self.undecided: SortedKeys[EntryId] = SortedKeys()  # requests for approval
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
@@ -230,12 +237,34 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
         tables.journals.put(task.serial, journal)
     number = journal.last + 1
     journal.note(number, entry)
+    if journal.approvals:
+        _index_approval(tables, task.serial, journal.approvals, entry)
     entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
     journal.saved += saved_bytes(ctx.limits, entry.outcome)
     _count(task, entry.outcome, 1)
     tables.entries.insert((task.serial, number), entry)
     grow_journal(tables.tasks, task, entry.size)
     return number
+
+
+def _index_approval(
+    tables: JournalTables, serial: int, requests: Mapping[str, int], entry: Entry
+) -> None:
+    """Update `undecided` for a new entry, which may be a request or its decision."""
+    if number := requests.get(entry.signal):
+        _unlist(tables, (serial, number))
+        if entry.state == _STEP:
+            tables.undecided.add((serial, number))
+
+
+def _unlist(tables: JournalTables, at: EntryId) -> None:
+    if at in tables.undecided:
+        tables.undecided.remove(at)
+
+
+def _unlist_all(tables: JournalTables, serial: int) -> None:
+    for at in list(tables.undecided.between((serial, 0), (serial + 1, 0))):
+        tables.undecided.remove(at)
 
 
 def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, new: Value) -> None:
@@ -258,6 +287,7 @@ def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entr
     for entry in entries:
         ctx.refs.drop(task.queue[0], entry.outcome)
     tables.journals.discard(task.serial)
+    _unlist_all(tables, task.serial)
     task.journal_refs = (0, 0)
     grow_journal(tables.tasks, task, -task.journal_size)
     return entries
@@ -301,6 +331,7 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
         if len(ids) < left:
             tasks.left_journals.pop_first()
             tables.journals.discard(serial)
+            _unlist_all(tables, serial)
         left -= max(1, len(ids))
     return max_steps - left // _ROWS_FOR_A_STEP
 
@@ -316,6 +347,8 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
         sizes[serial] += entry.size
         journal.saved += saved_bytes(ctx.limits, entry.outcome)
         journal.note(number, entry)
+        if journal.approvals:
+            _index_approval(tables, serial, journal.approvals, entry)
         if isinstance(entry.outcome, Ref):
             owner = tasks.tasks.get(serial)
             ctx.refs.restored(OWNERLESS if owner is None else owner.queue[0], entry.outcome)

@@ -31,10 +31,10 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
-from coord.core.base.table import Table
 from coord.core.base.values import Value
 from coord.core.cache.state import takes_turns
 from coord.core.domain import CommandSpec, Domain, always, compression_trim, under_way
+from coord.core.journal.approvals import APPROVALS_LEVEL, approval_in
 from coord.core.journal.state import (
     Entry,
     EntryState,
@@ -53,8 +53,9 @@ from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.states import SUSPENDED
-from coord.core.waits import legacy
+from coord.core.waits import approvals, errors, legacy
 from coord.core.waits.invariants import check
+from coord.core.waits.state import WaitTables
 
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
@@ -62,20 +63,6 @@ _WAITED: Final = int(EntryState.WAITED)
 _TIMED_OUT: Final = int(EntryState.TIMED_OUT)
 
 _COMMAND_US: Final = 30
-
-
-class WaitTables:
-    """The journals, and through them the tasks. The domain has no rows of its own: a wait is a part
-    of its task's row, and signals are journal entries."""
-
-    __slots__ = ("journals",)
-
-    def __init__(self, journals: JournalTables) -> None:
-        self.journals = journals
-
-    def tables(self) -> list[Table[Any, Any]]:
-        """Return the tables with rows."""
-        return []
 
 
 def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> WaitTables:
@@ -267,6 +254,9 @@ def _validate_signal(command: SignalTask, level: int) -> Rejected | None:
 
 def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected | Signalled:
     """Keep a signal for a task, or wake the task that waits for it."""
+    for field, text in ("name", command.name), ("signal_id", command.signal_id):
+        if ctx.level >= APPROVALS_LEVEL and approval_in(text):
+            return errors.reserved_signal(field)
     journals = tables.journals
     task = journals.tasks.task_here(ctx, command.task_id)
     if task is None:
@@ -334,8 +324,13 @@ SIGNAL: Final = CommandSpec(
 WAITS: Final = Domain(
     "waits",
     tables=_make_tables,
-    commands=(WAIT, SIGNAL),
+    commands=(WAIT, SIGNAL, *approvals.COMMANDS),
+    sentences=errors.SENTENCES,
     check=check,
     size=_size,
-    replies={42: ReplyKind(Waited), 43: ReplyKind(Signalled)},
+    replies={
+        42: ReplyKind(Waited),
+        43: ReplyKind(Signalled),
+        470: ReplyKind(approvals.ApprovalDecided),
+    },
 )

@@ -201,7 +201,8 @@ class _Walk:
         own = {"id": task.task_id}
         if why.state is TaskState.SUSPENDED:
             names = [name for name in task.waits_for if not name.startswith("$")]
-            return [signal_remedy("task", task.task_id, names[0])] if names else []
+            signals = [signal_remedy("task", task.task_id, names[0])] if names else []
+            return [*self._reviews(task), *signals]
         if why.state is not TaskState.DEAD:
             return []
         found = [retry_remedy(task)]
@@ -209,6 +210,12 @@ class _Walk:
             question = "The task is given up, and the next task with its key starts."
             found.append(Remedy("Cancel task", "task/cancel", own, confirm=question))
         return found
+
+    def _reviews(self, task: Task) -> list[Remedy]:
+        asked = [re.fullmatch(r"\$approval:(\d+):(.+)", name) for name in task.waits_for]
+        page = partial(self._url, "review", task=task.task_id)
+        found = [Remedy(f"Review {one[2]}", href=page(request=one[1])) for one in asked if one]
+        return found[:_MAX_BRANCHES]
 
     async def _causes(self, task: Task, why: TaskExplanation) -> list[Link]:
         if "CLUSTER_ON_HOLD" in why.reasons:

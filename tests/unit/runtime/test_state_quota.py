@@ -59,6 +59,7 @@ UNDER_WAY = {
     CommandKind.SEND_MESSAGE,
     CommandKind.RETURN_MESSAGE,
     CommandKind.REPLY_TO_REQUEST,
+    CommandKind.REQUEST_APPROVAL,
     CommandKind.ACQUIRE_LOCK,
     CommandKind.JOIN_LOCK,
     CommandKind.SET_LOCK_VALUE,

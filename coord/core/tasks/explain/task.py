@@ -10,6 +10,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
+from coord.core.journal.approvals import approval_in
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
 from coord.core.scheduling.versions import version_in
 from coord.core.state import State
@@ -210,6 +211,9 @@ def _blocker_of(task_id: str, name: str) -> Blocker:
     elif mailbox := mailbox_in(name):
         name, what = mailbox, "a message in this mailbox"
         when = f"a message is sent: coord mailbox send {mailbox} VALUE"
+    elif approval := approval_in(name):
+        name, what = approval[1], "this approval"
+        when = f"a person decides: review it with coord task approvals {task_id}"
     elif name.startswith(REPLY):
         name, what, when = f"request {name[len(REPLY) :]}", "a reply", "its receiver replies"
     return Blocker("dependency", name, "WAITING", f"its handler is waiting for {what}", when)
@@ -225,10 +229,13 @@ def _suspended(info: TaskInfo, watched: list[Blocker]) -> tuple[str, str]:
     mailboxes = [ascii(mailbox) for name in info.waits_for if (mailbox := mailbox_in(name))]
     requests = [name[len(REPLY) :] for name in info.waits_for if name.startswith(REPLY)]
     others = [name for name in info.waits_for if not (child_in_signal(name) or mailbox_in(name))]
+    approvals = [ascii(approval[1]) for name in others if (approval := approval_in(name))]
+    others = [name for name in others if not approval_in(name)]
     names = " or ".join([ascii(name) for name in others if not name.startswith(REPLY)])
     awaited = [f"its child {' or '.join(children)}"] if children else []
     awaited += [f"a message in mailbox {' or '.join(mailboxes)}"] if mailboxes else []
     awaited += [f"the reply to request {' or '.join(requests)}"] if requests else []
+    awaited += [f"approval {' or '.join(approvals)}"] if approvals else []
     awaited += [f"the signal {names}"] if names else []
     awaited += [one.why.removeprefix(WAITING_FOR) for one in watched]
     if not awaited:

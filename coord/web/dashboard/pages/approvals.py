@@ -12,6 +12,7 @@ from coord.client import (
     NodeState,
     NotFoundError,
     PendingDecision,
+    PermissionDeniedError,
     UnimplementedError,
     Workflow,
     WorkflowNode,
@@ -43,14 +44,24 @@ class Evidence(NamedTuple):
 @section.page("approvals", title="Approvals", refresh_ms=5_000)
 async def approvals(visit: Visit) -> dict[str, object]:
     name, everyone = visit.text("name"), visit.text("show") == "all"
-    listing = visit.client.workflows.approvals
+    listing, hides_workflows = visit.client.workflows.approvals, False
+    of_tasks = await optional(
+        visit.client.tasks.approvals(type=name, limit=_LISTED + 1, decidable=not everyone)
+    )
     try:
         found = await listing(name, limit=_LISTED + 1, decidable=not everyone)
     except UnimplementedError:  # during an upgrade
         found, everyone = await listing(name, limit=_LISTED + 1), True
+    except PermissionDeniedError:
+        if of_tasks is None:
+            raise
+        found, hides_workflows = [], everyone
+    of_tasks = of_tasks or []
     return {
         "pending": found[:_LISTED],
-        "more": len(found) > _LISTED,
+        "of_tasks": of_tasks[:_LISTED],
+        "hides_workflows": hides_workflows,
+        "more": max(len(found), len(of_tasks)) > _LISTED,
         "name": name,
         "everyone": everyone,
     }

@@ -1,0 +1,82 @@
+"""How a journal records approvals (`coord.core.waits.approvals` has the commands).
+
+A request is a step whose outcome is the content. Its `signal` is `$approval:ID:NAME`, and its
+`detail` holds the `Terms`. The decision is a signal with that name and ID. The request's ID is a
+revision, so it never recurs, even after a restart has emptied the journal."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from coord.core.base.context import Caller
+from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables
+
+APPROVALS_LEVEL: Final = 9
+
+
+class Terms(NamedTuple):
+    """The terms of a request. `ends_at_ms` is its deadline in cluster time, or 0. It is `withdrawn`
+    while the handler has cancelled its call."""
+
+    roles: Sequence[str]
+    summary: str
+    ends_at_ms: int
+    withdrawn: bool = False
+
+    def detail(self) -> str:
+        return json.dumps(self._asdict())
+
+    def admit(self, caller: Caller, namespace: str) -> bool:
+        """Return whether the caller has one of the roles."""
+        return any(caller.has_role(role, namespace) for role in self.roles)
+
+
+class Decision(NamedTuple):
+    """The answer to a request, and the number of its entry."""
+
+    number: int
+    approved: bool
+    by: str
+
+
+class Request(NamedTuple):
+    """A request for approval, and the number of its entry."""
+
+    number: int
+    entry: Entry
+    request_id: int
+    name: str
+    terms: Terms
+    decision: Decision | None
+
+
+def approval_in(signal: str) -> tuple[int, str] | None:
+    """Return the ID and the name of the request that a signal answers, if any."""
+    request_id, _, name = signal.removeprefix(APPROVAL).partition(":")
+    is_one = signal.startswith(APPROVAL) and request_id.isascii() and request_id.isdigit()
+    return (int(request_id), name) if is_one else None
+
+
+def request_at(tables: JournalTables, serial: int, number: int) -> Request | None:
+    """Return the request in an entry, or None if that holds none or was discarded."""
+    entry = tables.entries.get((serial, number))
+    if entry is None or entry.state != EntryState.STEP or not (named := approval_in(entry.signal)):
+        return None
+    signals, decision = tables.journals[serial].signals, None
+    if signals is not None and (at := signals.by_id.get(entry.signal)):
+        decision = Decision(at, **json.loads(tables.entries[serial, at].detail))
+    return Request(number, entry, *named, Terms(**json.loads(entry.detail)), decision)
+
+
+def requests_of(tables: JournalTables, serial: int, name: str = "") -> list[Request]:
+    """Return the requests of a task, oldest first: all of them, or those with a name."""
+    journal = tables.journals.get(serial)
+    numbers = {} if journal is None else journal.approvals or {}
+    found = [
+        request_at(tables, serial, number)
+        for signal, number in numbers.items()
+        if name in ("", signal.split(":", 2)[2])
+    ]
+    return [one for one in found if one is not None]

@@ -1,0 +1,103 @@
+"""The refusals of decisions, and their messages."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from coord.core.base.refusal import Reason, Rejected, refuse
+from coord.core.base.sentences import Case, Sentence, Values
+from coord.core.journal.approvals import Decision, Request
+from coord.core.tasks.records import Task
+
+_OF: Final = "task_approval"
+_RESERVED: Final = "approval_signal"
+_NOT_PENDING: Final = {
+    "early": "the task has not requested it",
+    "replaced": "the task has no such request, or has discarded it",
+    "timed_out": "it has timed out",
+    "finished": "the task has finished",
+    "withdrawn": "the task no longer waits for it",
+}
+_OBSTACLES: Final = {
+    "": "",
+    "own_task": "a task's own token cannot decide its approvals",
+    "roles": "it requires the role {0}",
+    "submit": "it requires permission to submit to the task's queue",
+}
+
+
+def _refusal(reason: Reason, task: Task, name: str, **more: str) -> Rejected:
+    values = {"name": name, "of": _OF, "task_id": task.task_id, **more}
+    return refuse(reason, *sorted(values.items()))
+
+
+def not_pending(task: Task, name: str, why: str) -> Rejected:
+    return _refusal(Reason.APPROVAL_NOT_PENDING, task, name, why=why)
+
+
+def ambiguous(task: Task, name: str, count: int) -> Rejected:
+    return _refusal(Reason.INVALID_ARGUMENT, task, name, count=str(count), field="request_id")
+
+
+def already_decided(task: Task, name: str, decision: Decision) -> Rejected:
+    said = "approved" if decision.approved else "rejected"
+    return _refusal(Reason.ALREADY_DECIDED, task, name, decision=said, user=decision.by)
+
+
+def may_not_decide(task: Task, request: Request, user: str, why: str) -> Rejected:
+    roles = " or ".join(request.terms.roles)
+    return _refusal(Reason.PERMISSION_DENIED, task, request.name, roles=roles, user=user, why=why)
+
+
+def reserved_signal(field: str) -> Rejected:
+    return refuse(Reason.INVALID_ARGUMENT, ("field", field), ("of", _RESERVED))
+
+
+def obstacle_text(why: str, roles: str) -> str:
+    """Return a result of `queries.obstacle` in words."""
+    return _OBSTACLES[why].format(roles)
+
+
+def _approval(values: Values) -> str:
+    return f"approval {values['name']!a} of task {values['task_id']}"
+
+
+def _not_pending(values: Values) -> str:
+    return (
+        f"{_approval(values)} is not pending: {_NOT_PENDING[values['why']]}."
+        f" `coord task approvals {values['task_id']}` shows what is"
+    )
+
+
+def _ambiguous(values: Values) -> str:
+    return (
+        f"{_approval(values)} has {values['count']} pending requests: pass the ID of one, which"
+        f" `coord task approvals {values['task_id']}` shows"
+    )
+
+
+def _already_decided(values: Values) -> str:
+    by = f" by {values['user']!a}" if values["user"] else ""
+    return f"{_approval(values)} was already {values['decision']}{by}, and a decision is final"
+
+
+def _may_not_decide(values: Values) -> str:
+    why = obstacle_text(values["why"], values["roles"])
+    return f"user {values['user']!a} may not decide {_approval(values)}: {why}"
+
+
+def _reserved(values: Values) -> str:
+    return (
+        f"{values['field']} is reserved for the decision on an approval: use `coord task approve`"
+        " or `coord task reject`"
+    )
+
+
+SENTENCES: Final[Mapping[Case, Sentence]] = {
+    Reason.APPROVAL_NOT_PENDING: _not_pending,
+    (Reason.INVALID_ARGUMENT, _OF): _ambiguous,
+    (Reason.INVALID_ARGUMENT, _RESERVED): _reserved,
+    (Reason.ALREADY_DECIDED, _OF): _already_decided,
+    (Reason.PERMISSION_DENIED, _OF): _may_not_decide,
+}

@@ -1,0 +1,90 @@
+"""Which requests for approval are pending, and who may decide them."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Thing, Verb
+from coord.core.base.context import Caller, Context
+from coord.core.journal.approvals import Request, request_at
+from coord.core.journal.queries import journal_of
+from coord.core.journal.state import EntryId
+from coord.core.state import State
+from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.states import SUSPENDED
+
+_EXAMINED: Final = 500  # requests, for one page
+_PAGE_ITEMS: Final = 150  # of the largest size, these fit into one response
+
+
+def why_closed(ctx: Context, task: Task, request: Request) -> str:
+    """Return why a request accepts no decision, or "" if it is pending."""
+    if request.decision is not None:
+        return "decided"
+    if 0 < request.terms.ends_at_ms <= ctx.now_ms:
+        return "timed_out"
+    if task.finished:
+        return "finished"
+    return "withdrawn" if request.terms.withdrawn or _waits_elsewhere(ctx, task, request) else ""
+
+
+def _waits_elsewhere(ctx: Context, task: Task, request: Request) -> bool:
+    """Return whether a later run of the handler has taken a path without the request. A full list
+    of signals may have been truncated, so it proves nothing."""
+    if task.state is not SUSPENDED or task.parked or task.wait is None:
+        return False
+    names = task.wait.names
+    return len(names) < ctx.limits.max_waited_signals and request.entry.signal not in names
+
+
+def obstacle(caller: Caller | None, task: Task, request: Request) -> str:
+    """Return what keeps a caller from deciding: "own_task", "roles", "submit", or ""."""
+    if caller is None:
+        return ""
+    if caller.ends_with(task.serial):
+        return "own_task"
+    if request.terms.roles:
+        return "" if request.terms.admit(caller, task.queue[0]) else "roles"
+    return "" if caller.may(Verb.SUBMIT, Thing.QUEUE, task.queue) else "submit"
+
+
+class Filter(NamedTuple):
+    """See coord.v1.ListTaskApprovalsRequest."""
+
+    task_id: str = ""
+    type: str = ""
+    decidable: bool = False
+
+
+def pending_page(
+    state: State,
+    namespace: str,
+    caller: Caller | None,
+    wanted: Filter,
+    limit: int,
+    before: EntryId | None,
+) -> tuple[list[tuple[Task, Request]], EntryId | None]:
+    """Return pending requests that the caller may read, newest task first, and where the next page
+    begins. Even an empty page may have a next one."""
+    tables, low = journal_of(state), None
+    if wanted.task_id:
+        serial = serial_of(wanted.task_id)
+        low, end = (serial, 0), (serial + 1, 0)
+        before = max(low, min(before or end, end))
+    examined = list(islice(tables.undecided.between(low, before, reverse=True), _EXAMINED))
+    found: list[tuple[Task, Request]] = []
+    for at in examined:
+        task = state.tasks.get(at[0])
+        if task is None or task.queue[0] != namespace or wanted.type not in ("", task.type):
+            continue
+        if caller is not None and not caller.may(Verb.READ, Thing.QUEUE, task.queue):
+            continue
+        request = request_at(tables, *at)
+        if request is None or why_closed(state.ctx, task, request):
+            continue
+        if not (wanted.decidable and obstacle(caller, task, request)):
+            found.append((task, request))
+            if len(found) >= min(limit, _PAGE_ITEMS):
+                return found, at
+    return found, examined[-1] if len(examined) == _EXAMINED else None
