@@ -48,11 +48,13 @@ from coord.client import Published
 from coord.client.journal_types import UNOBSERVED_KEY, JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import (
+    FAILED_REPLY_SIGNAL,
     MAILBOX_LABEL,
     MAILBOX_SIGNAL,
     REPLY_SIGNAL,
     SENDER,
     check_mailbox,
+    request_failure,
     request_id_in,
 )
 
@@ -145,7 +147,7 @@ class Messages:
         name = self._own if mailbox is None else check_mailbox(mailbox)
         self._run.has_received = True
         read = partial(self._message_in, name, returns)
-        return await self._wait(MAILBOX_SIGNAL + name, options, read)
+        return await self._wait((MAILBOX_SIGNAL + name,), options, read)
 
     async def request(
         self, mailbox: str, value: Any, returns: Any, timeout_ms: Duration, key: str | None
@@ -164,6 +166,7 @@ class Messages:
         fields = {"mailbox": check_mailbox(mailbox)}
         sent = await self._send("request", value, key, fields, reply_within_ms=within_ms)
         signal = f"{REPLY_SIGNAL}{sent['request_id']}"
+        failed = f"{FAILED_REPLY_SIGNAL}{sent['request_id']}"
 
         def read(entry: JournalEntry) -> Any:
             if entry.state is JournalState.TIMED_OUT:
@@ -171,9 +174,11 @@ class Messages:
                     f"mailbox {mailbox!r} did not reply in time: `coord mailbox list` shows whether"
                     " a task reads it"
                 )
+            if entry.signal == failed:
+                raise request_failure(mailbox, json.loads(entry.outcome))
             return _value_of(entry.outcome, returns, f"the reply of mailbox {mailbox!r}")
 
-        return await self._wait(signal, {"key": signal, "timeout_ms": within_ms}, read)
+        return await self._wait((signal, failed), {"key": signal, "timeout_ms": within_ms}, read)
 
     async def reply(self, message: Message[Any], value: Any) -> bool:
         """See `TaskContext.reply`."""
@@ -219,9 +224,9 @@ class Messages:
         return perform_blocking(self._run, call, self._origin, send, self._on_loop)
 
     async def _wait(
-        self, signal: str, options: WaitOptions, read: Callable[[JournalEntry], T]
+        self, names: Sequence[str], options: WaitOptions, read: Callable[[JournalEntry], T]
     ) -> T:
-        waiting = signals.next_outcome(self._run, self._origin, (signal,), options, read)
+        waiting = signals.next_outcome(self._run, self._origin, names, options, read)
         found: T = await waiting if self._on_loop is None else self._on_loop(waiting)
         return found
 

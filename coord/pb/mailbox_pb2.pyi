@@ -166,18 +166,20 @@ class ListReadyMailboxesResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., mailboxes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class MailboxInfo(_message.Message):
-    __slots__ = ("name", "unread", "oldest_ms", "waiting", "task_id")
+    __slots__ = ("name", "unread", "oldest_ms", "waiting", "task_id", "dead_letters")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UNREAD_FIELD_NUMBER: _ClassVar[int]
     OLDEST_MS_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
     name: str
     unread: int
     oldest_ms: int
     waiting: int
     task_id: str
-    def __init__(self, name: _Optional[str] = ..., unread: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting: _Optional[int] = ..., task_id: _Optional[str] = ...) -> None: ...
+    dead_letters: int
+    def __init__(self, name: _Optional[str] = ..., unread: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting: _Optional[int] = ..., task_id: _Optional[str] = ..., dead_letters: _Optional[int] = ...) -> None: ...
 
 class ListMailboxesRequest(_message.Message):
     __slots__ = ("prefix", "limit", "after_name")

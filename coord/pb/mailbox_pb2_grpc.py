@@ -129,14 +129,16 @@ class MailboxesServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Reply(self, request, context):
-        """Answers a request. A task that made it gets the signal "$reply:REQUEST_ID".
+        """Answers a request. A task that made it gets the signal "$reply:REQUEST_ID". If the receiver
+        dies or is cancelled first, it gets "$reply:failed:REQUEST_ID" instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetReply(self, request, context):
-        """Returns the reply to a client's request, and can wait for it.
+        """Returns the reply to a client's request, and can wait for it. Fails with REQUEST_FAILED if the
+        receiver has died or was cancelled.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

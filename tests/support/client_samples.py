@@ -535,6 +535,9 @@ async def _(face: Face, cluster: Cluster) -> None:
 @sample("mailboxes.leave")
 @sample("mailboxes.members")
 @sample("mailboxes.list")
+@sample("mailboxes.dead_letters")
+@sample("mailboxes.redrive")
+@sample("mailboxes.discard_dead_letters")
 @sample("mailboxes.delete")
 @sample("mailboxes.set_agent")
 @sample("mailboxes.agents")
@@ -553,6 +556,9 @@ async def _(face: Face, cluster: Cluster) -> None:
     await face.call("mailboxes.set_agent", name, None)
     assert await face.call("mailboxes.send", name, 4) == (3, False)
     assert [one.unread for one in await face.call("mailboxes.list", name)] == [1]
+    assert await face.call("mailboxes.dead_letters", name) == []
+    assert await face.call("mailboxes.redrive", name, [1]) == 0
+    assert await face.call("mailboxes.discard_dead_letters", name) == 0
     assert await face.call("mailboxes.delete", name)
 
 

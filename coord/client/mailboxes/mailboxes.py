@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 import math
+from collections.abc import Iterable
 from typing import Any
 
 from coord import clock
@@ -19,14 +20,20 @@ from coord.client.mailboxes.types import (
     MailboxInfo,
     MailboxMessage,
     check_mailbox,
+    request_failure,
     request_id_in,
 )
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.convert import spec_message
 from coord.client.topics.topics import Topics
-from coord.client.topics.types import Published
+from coord.client.topics.types import DeadLetter, Published
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import DeadlineError, NotFoundError, StaleFencingTokenError
+from coord.client.transport.errors import (
+    DeadlineError,
+    FailedPreconditionError,
+    NotFoundError,
+    StaleFencingTokenError,
+)
 from coord.client.transport.stale import Stale
 from coord.client.values import data_of
 from coord.pb import mailbox_pb2 as pb
@@ -139,22 +146,35 @@ class Mailboxes:
         value: object,
         *,
         wait_ms: Duration = 30_000,
+        message_id: str = "",
         sender: str = "",
         timeout_ms: int | None = None,
     ) -> MailboxMessage:
         """Send a message, and return the first reply to it. Raises DeadlineError if there is none
-        within `wait_ms`; the message stays in the mailbox until it is received."""
+        within `wait_ms`; the message stays in the mailbox until it is received. Raises
+        TaskFailedError if the task that received it dies or is cancelled first. A repeat with the
+        same `message_id` within ten minutes gets the outcome of the first request."""
         within_ms = to_ms(wait_ms)
         if within_ms <= 0:
             raise ValueError(f"wait_ms must be more than 0, not {within_ms}")
         sent = await self._send(
-            value, sender, timeout_ms, mailbox=check_mailbox(mailbox), reply_within_ms=within_ms
+            value,
+            sender,
+            timeout_ms,
+            mailbox=check_mailbox(mailbox),
+            message_id=message_id,
+            reply_within_ms=within_ms,
         )
         ends_s = clock.now_s() + within_ms / 1_000
         while True:
             poll_ms = min(clock.poll_ms(), _ms_until(ends_s))
             ask = pb.GetReplyRequest(mailbox=mailbox, request_id=sent.request_id, wait_ms=poll_ms)
-            reply = await self._core.read(GET_REPLY, ask, timeout_ms, wait_ms=poll_ms)
+            try:
+                reply = await self._core.read(GET_REPLY, ask, timeout_ms, wait_ms=poll_ms)
+            except FailedPreconditionError as error:
+                if error.reason != "REQUEST_FAILED":
+                    raise
+                raise request_failure(mailbox, error.metadata) from None
             if reply.HasField("value"):
                 return MailboxMessage("", reply.value, sender=mailbox)
             if not _ms_until(ends_s):
@@ -165,10 +185,42 @@ class Mailboxes:
         self, message: MailboxMessage, value: object, *, timeout_ms: int | None = None
     ) -> bool:
         """Answer a request with at most 1 MiB. Returns False if the message is not a request, has
-        timed out, or was already answered."""
+        timed out or failed, was already answered, or came from a task that has finished."""
         fields = {"mailbox": message.mailbox, "request_id": message.request_id}
         reply = await write(self._core, REPLY, timeout_ms, value=data_of(value), **fields)
         return bool(reply.delivered)
+
+    async def dead_letters(
+        self,
+        mailbox: str,
+        *,
+        limit: int | None = 100,
+        after_offset: int = 0,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[DeadLetter]:
+        """Return up to `limit` (None: all) messages that the mailbox's agent failed to handle, with
+        their errors, in order of their offsets."""
+        topic = TOPIC_PREFIX + check_mailbox(mailbox)
+        return await self._topics.dead_letters(
+            topic, SUBSCRIPTION, limit=limit, after_offset=after_offset, timeout_ms=timeout_ms
+        )
+
+    async def redrive(
+        self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None
+    ) -> int:
+        """Deliver the dead letters at `offsets` (default: all) again, ahead of unread messages, and
+        return how many there were. The agent handles each from the start, with its newest state."""
+        topic = TOPIC_PREFIX + check_mailbox(mailbox)
+        return await self._topics.redrive(topic, SUBSCRIPTION, offsets, timeout_ms=timeout_ms)
+
+    async def discard_dead_letters(
+        self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None
+    ) -> int:
+        """Delete the dead letters at `offsets` (default: all), and return how many there were."""
+        topic = TOPIC_PREFIX + check_mailbox(mailbox)
+        return await self._topics.discard_dead_letters(
+            topic, SUBSCRIPTION, offsets, timeout_ms=timeout_ms
+        )
 
     async def join(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
         """Add a mailbox to a group until it leaves. Returns False if it is already a member."""
@@ -207,7 +259,9 @@ class Mailboxes:
             )
             page = await self._core.read(LIST_MAILBOXES, request, timeout_ms, stale=stale)
             found += [
-                MailboxInfo(one.name, one.unread, one.oldest_ms, one.waiting, one.task_id)
+                MailboxInfo(
+                    one.name, one.unread, one.oldest_ms, one.waiting, one.task_id, one.dead_letters
+                )
                 for one in page.mailboxes
             ]
             if not page.more:
@@ -215,8 +269,9 @@ class Mailboxes:
         return found
 
     async def delete(self, mailbox: str, *, timeout_ms: int | None = None) -> bool:
-        """Delete a mailbox with its unread messages. Returns False if it does not exist. Its agent
-        keeps running, and it stays in its groups."""
+        """Delete a mailbox with its unread messages, its dead letters and its agent's state.
+        Returns False if it does not exist. A running agent finishes its current message, and the
+        mailbox stays in its groups."""
         topic = TOPIC_PREFIX + check_mailbox(mailbox)
         return await self._topics.delete(topic, timeout_ms=timeout_ms)
 

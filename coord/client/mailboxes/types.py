@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from coord.client.transport.errors import TaskFailedError
+
 TOPIC_PREFIX: Final = "mailbox/"
 SUBSCRIPTION: Final = "mailbox"
 """A mailbox is a topic with this prefix, and this subscription of it."""
@@ -16,6 +18,7 @@ MAILBOX_LABEL: Final = "mailbox"
 
 MAILBOX_SIGNAL: Final = "$mailbox:"
 REPLY_SIGNAL: Final = "$reply:"
+FAILED_REPLY_SIGNAL: Final = "$reply:failed:"
 """Followed by a mailbox or the ID of a request, these name what a suspended task waits for."""
 
 SENDER: Final = "sender"
@@ -44,13 +47,14 @@ class MailboxMessage:
 @dataclass(frozen=True, slots=True)
 class MailboxInfo:
     """A mailbox: its `unread` messages and the age of the oldest, the number of suspended tasks
-    `waiting` for it, and the unfinished task that a message has started, or ""."""
+    `waiting` for it, the unfinished task of its agent or "", and the number of `dead_letters`."""
 
     name: str
     unread: int
     oldest_ms: int
     waiting: int
     task_id: str
+    dead_letters: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +70,16 @@ def request_id_in(headers: Mapping[str, str]) -> int:
     """Return the ID of the request that a message makes, or 0."""
     text = headers.get(REQUEST_ID, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
+
+
+def request_failure(mailbox: str, facts: Mapping[str, str]) -> TaskFailedError:
+    """Return the error for a request whose receiver has died or was cancelled."""
+    task_id, state, error = facts["task_id"], facts["state"], facts.get("last_error", "")
+    text = (
+        f"the request to mailbox {mailbox!r} failed, because task {task_id} is {state.lower()}: "
+        f"{error or 'no error reported'}"
+    )
+    return TaskFailedError(text, task_id=task_id, state=state, last_error=error)
 
 
 def check_mailbox(name: object) -> str:
