@@ -16,6 +16,7 @@ from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
 from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.journal import journal
+from coord.cli.tasks.resolve import parked, resolve
 from coord.cli.tasks.submit import submit
 from coord.cli.tasks.views import (
     ROW,
@@ -257,6 +258,8 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
 
 
 remote(app, "journal")(journal)
+remote(app, "parked")(parked)
+remote(app, "resolve")(resolve)
 app.add_typer(task_app)
 
 

@@ -27,6 +27,7 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.client.journal_types import CHANGED_REASON
 from coord.web.dashboard import formats
 from coord.web.dashboard.settings_form import fingerprint
 from coord.web.dashboard.visit import Visit
@@ -199,6 +200,8 @@ class _Walk:
 
     def _task_remedies(self, task: Task, why: TaskExplanation) -> list[Remedy]:
         own = {"id": task.task_id}
+        if task.parked.startswith(CHANGED_REASON):
+            return [Remedy("Resolve…", href=self._url("resolve", id=task.task_id))]
         if why.state is TaskState.SUSPENDED:
             names = [name for name in task.waits_for if not name.startswith("$")]
             signals = [signal_remedy("task", task.task_id, names[0])] if names else []
@@ -227,6 +230,8 @@ class _Walk:
         if "CHILD_BLOCKED" in why.reasons:
             child = re.search(r"its child (t\d+) cannot start", why.summary)
             return await self.task(child[1]) if child else []
+        if task.parked and [one.name for one in why.blocked_by] == ["journal"]:
+            return []  # the task itself is the root cause
         if why.blocked_by:
             return await self.blockers(task.queue, why.blocked_by, task, why)
         if "QUEUE_PAUSED" in why.reasons:
