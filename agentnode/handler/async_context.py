@@ -45,8 +45,8 @@ class AsyncTaskContext(BaseContext):
     @cached_property
     def client(self) -> Client:
         """The worker's client. Its calls are not recorded, so outside a step they run again when
-        the handler restarts."""
-        return SharedClient(self._services.client())
+        the handler restarts. Only fetches from a subscription are replayed."""
+        return SharedClient(self._services.client(), self._run)
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 
+from agentnode.handler.fetches import topics_of
+from agentnode.replay.run import Run
 from coord.client import Client
 from coord.client.sync import Client as BlockingClient
 from coord.client.sync.by_hand.client import BlockingClient as BlockingBase
@@ -16,8 +18,9 @@ from coord.client.sync.loop import BlockingLoop
 class SharedClient(Client):
     """A view of a client that its owner closes."""
 
-    def __init__(self, owned: Client) -> None:
+    def __init__(self, owned: Client, run: Run) -> None:
         vars(self).update(vars(owned))
+        self.topics = topics_of(run, owned.topics)
 
     async def close(self) -> None:
         """Do nothing: the worker closes its client."""

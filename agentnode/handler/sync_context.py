@@ -26,7 +26,7 @@ from agentnode.handler.board import BlockingTaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import BlockingChildHandle, Callee, blocking
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages
-from agentnode.handler.shared_client import SharedBlockingClient
+from agentnode.handler.shared_client import SharedBlockingClient, SharedClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
@@ -45,9 +45,10 @@ class TaskContext(BaseContext):
     @cached_property
     def client(self) -> BlockingClient:
         """The worker's blocking client. Its calls are not recorded, so outside a step they run
-        again when the handler restarts."""
+        again when the handler restarts. Only fetches from a subscription are replayed."""
         services = self._services
-        return SharedBlockingClient(services.client(), services.loop, services.loop_thread)
+        shared = SharedClient(services.client(), self._run)
+        return SharedBlockingClient(shared, services.loop, services.loop_thread)
 
     @cached_property
     def board(self) -> BlockingTaskBoard:
