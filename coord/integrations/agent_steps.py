@@ -11,15 +11,20 @@ import hashlib
 import json
 import uuid
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 import pydantic_core
 
 from agentnode import AsyncTaskContext, PermanentError, TaskContext, current_context
+from agentnode.handler.adapters import recorded_steps
 
 _MAX_NAME_CHARS: Final = 200  # a key has at most 1,024 bytes
 _MAX_CHUNK_CHARS: Final = 8_192  # a chunk of output has at most 64 KiB
+
+# A task may have thousands of runs, so its journal is grouped by run only once.
+_journals: WeakKeyDictionary[AsyncTaskContext, dict[str, dict[str, bytes]]] = WeakKeyDictionary()
 
 
 def async_context(user: str) -> AsyncTaskContext | None:
@@ -35,12 +40,19 @@ def async_context(user: str) -> AsyncTaskContext | None:
 
 
 class AgentSteps:
-    """Makes the steps of one agent run."""
+    """Makes the steps of one agent run. `recorded` has the outcomes from before the handler
+    restarted, as JSON by key."""
 
     def __init__(self, ctx: AsyncTaskContext, run_id: str) -> None:
         self.ctx = ctx
         self._run_id = run_id
         self._counts: Counter[str] = Counter()
+        if ctx not in _journals:
+            runs = _journals[ctx] = {}
+            for key, outcome in recorded_steps(ctx):
+                if "@" in key:
+                    runs.setdefault(key.rpartition("@")[2], {})[key] = outcome
+        self.recorded: Mapping[str, bytes] = _journals[ctx].get(run_id, {})
 
     @classmethod
     async def begin(cls, ctx: AsyncTaskContext, agent: str, prompt: object) -> AgentSteps:
@@ -53,11 +65,19 @@ class AgentSteps:
     def next_key(self, name: str, call_id: str = "") -> str:
         """Return the key for the next operation of this name. Operations that may run concurrently
         need different `call_id`s, because they can start in another order on replay."""
-        if len(name) > _MAX_NAME_CHARS or not name.isprintable():
-            name = digest(name)
-        label = f"{name}[{digest(call_id)}]" if call_id else name
-        self._counts[label] += 1
-        return f"{label}#{self._counts[label]}@{self._run_id}"
+        key = self.peek_key(name, call_id)
+        self._counts[_label(name, call_id)] += 1
+        return key
+
+    def peek_key(self, name: str, call_id: str = "") -> str:
+        """Return what `next_key` would, without counting an operation."""
+        label = _label(name, call_id)
+        return f"{label}#{self._counts[label] + 1}@{self._run_id}"
+
+    def has_recorded(self, name: str) -> bool:
+        """Return whether an operation of this name is recorded, with any call ID."""
+        label = _label(name, "")
+        return any(key.startswith((f"{label}[", f"{label}#")) for key in self.recorded)
 
     async def step(self, key: str, body: Callable[[], Awaitable[Any]]) -> Any:
         """Run `body`, which returns JSON data, or return its recorded outcome."""
@@ -68,6 +88,12 @@ class AgentSteps:
         """Stream text of any length to the task's readers."""
         for start in range(0, len(text), _MAX_CHUNK_CHARS):
             self.ctx.emit(text[start : start + _MAX_CHUNK_CHARS])
+
+
+def _label(name: str, call_id: str) -> str:
+    if len(name) > _MAX_NAME_CHARS or not name.isprintable():
+        name = digest(name)
+    return f"{name}[{digest(call_id)}]" if call_id else name
 
 
 def agent_run(agent: str, prompt: str) -> str:

@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Any
 
 from agentnode import WaitTimeoutError
-from coord.integrations.agent_steps import digest
+from coord.integrations.agent_steps import AgentSteps, digest
 from coord.integrations.openai_agents.run import Run
 
 
@@ -36,7 +36,7 @@ async def decide(
     """Wait for a decision on each interruption of a run, and apply them to its state."""
     waits = []
     for item in items:
-        key = run.steps.next_key(f"approval:{item.name}", item.call_id or "")
+        key = _key_of(run.steps, item)
         # The name is unique, so a repeated decision cannot approve a later call.
         signal = f"approve-{digest(key)}"
         request = ApprovalRequest(run.steps.ctx.task_id, signal, item.name, item.arguments or "")
@@ -48,6 +48,22 @@ async def decide(
             state.approve(item)
         else:
             state.reject(item, rejection_message=rejection or None)
+
+
+def needed_before(steps: AgentSteps, tool: str, call_id: str) -> bool | None:
+    """Return whether a call needed an approval before the restart, or None if it is new."""
+    if steps.peek_key(f"approval:{tool}", call_id) in steps.recorded:
+        return True
+    return False if steps.peek_key(f"tool:{tool}", call_id) in steps.recorded else None
+
+
+def _key_of(steps: AgentSteps, item: Any) -> str:
+    """Return the key of a call's request, which is never one that showed other arguments."""
+    while True:
+        key = steps.next_key(f"approval:{item.name}", item.call_id or "")
+        record = steps.recorded.get(key)
+        if record is None or json.loads(record)["arguments"] == (item.arguments or ""):
+            return key
 
 
 async def _announce(run: Run, key: str, request: ApprovalRequest, ask: Ask | None) -> None:

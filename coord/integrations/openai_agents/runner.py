@@ -51,8 +51,8 @@ async def run_agent(
         raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")
     config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
     _check_arguments(agent, input, session, config)
-    durable = _JournaledAgents().of(agent)
     run = Run(await AgentSteps.begin(ctx, agent.name, input), check_budgets(budget), stream)
+    durable = _JournaledAgents(run.steps).of(agent)
     provider = JournaledProvider(config.model_provider)
     options["session"] = session
     options["run_config"] = dataclasses.replace(
@@ -104,7 +104,8 @@ def _journaled_model(model: Any) -> Any:
 class _JournaledAgents:
     """Copies of agents whose model and tool calls are steps. The originals are not changed."""
 
-    def __init__(self) -> None:
+    def __init__(self, steps: AgentSteps) -> None:
+        self._steps = steps
         self._copies: dict[int, Any] = {}
 
     def of(self, agent: Any) -> Any:
@@ -115,11 +116,11 @@ class _JournaledAgents:
 
         async def get_mcp_tools(context: Any) -> list[Any]:
             tools = await type(agent).get_mcp_tools(durable, context)
-            return [journaled_tool(tool) for tool in tools]
+            return [journaled_tool(tool, self._steps) for tool in tools]
 
         setattr(durable, _ORIGINAL, agent)
         durable.model = _journaled_model(agent.model)
-        durable.tools = [journaled_tool(tool) for tool in agent.tools]
+        durable.tools = [journaled_tool(tool, self._steps) for tool in agent.tools]
         durable.get_mcp_tools = get_mcp_tools
         durable.handoffs = [self._handoff(one) for one in agent.handoffs]
         return durable

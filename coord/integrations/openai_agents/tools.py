@@ -19,7 +19,8 @@ from agents.agent_tool_state import get_agent_tool_state_scope, peek_agent_tool_
 from agents.usage import deserialize_usage, serialize_usage
 
 from agentnode import PermanentError
-from coord.integrations.openai_agents import outputs
+from coord.integrations.agent_steps import AgentSteps
+from coord.integrations.openai_agents import approvals, outputs
 from coord.integrations.openai_agents.errors import passing_errors_on
 from coord.integrations.openai_agents.run import Run, current_run
 
@@ -28,7 +29,7 @@ _LOCAL_TOOLS: Final = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool)
 _IS_ERROR: Final = "_function_tool_default_failure_handled"
 
 
-def journaled_tool(tool: Any) -> Any:
+def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
     """Return a copy of a function tool whose calls are steps. A hosted tool runs within the model
     call, and is returned unchanged. Raises PermanentError for tools that a replay would run again.
     """
@@ -56,11 +57,19 @@ def journaled_tool(tool: Any) -> Any:
         if run is None:
             return await _ask_policy(tool, context, parameters, call_id)
         key = run.steps.next_key(f"needs_approval:{tool.name}", call_id)
+        if key not in run.steps.recorded:
+            if (before := approvals.needed_before(run.steps, tool.name, call_id)) is not None:
+                return before
+            if isinstance(tool.needs_approval, bool):
+                return tool.needs_approval
         return await run.step(key, lambda: _ask_policy(tool, context, parameters, call_id))
 
     journaled = copy.copy(tool)
     journaled.on_invoke_tool = invoke
-    if callable(tool.needs_approval):
+    # A deploy may have added or removed the requirement, but recorded calls keep theirs. Other
+    # tools get no policy, because the SDK then asks about every call with malformed arguments.
+    contrary = "tool" if tool.needs_approval else "approval"
+    if callable(tool.needs_approval) or steps.has_recorded(f"{contrary}:{tool.name}"):
         journaled.needs_approval = needs_approval
     return journaled
 
@@ -91,6 +100,8 @@ async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, 
 
 
 async def _ask_policy(tool: Any, context: Any, parameters: Any, call_id: str) -> bool:
+    if isinstance(tool.needs_approval, bool):
+        return tool.needs_approval
     # The SDK asks a person if validation changes the arguments, because the policy would judge
     # other values than the tool gets. It can check that only on the tool's original invoker.
     prepare = getattr(tool.on_invoke_tool, "prepare_arguments", None)

@@ -22,18 +22,20 @@ from pydantic_ai.durable_exec import (
     record_durable_unit,
     replay_scope,
 )
+from pydantic_ai.exceptions import ApprovalRequired
 from pydantic_ai.messages import PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
 from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.pydantic_ai import delegates, errors
+from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
 from coord.integrations.usage import Budgets, charge_usage, check_budgets
 
 _EventHandler = Callable[[Any, AsyncIterable[Any]], Awaitable[None]]
 
-_steps: ContextVar[AgentSteps | None] = ContextVar("pydantic_ai_steps", default=None)
+_run: ContextVar[Approvals | None] = ContextVar("pydantic_ai_run", default=None)
 
 
 class CoordDurability(BaseDurabilityCapability[Any]):
@@ -96,12 +98,33 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         if task is None:
             return await handler()
         delegates.note_durable_run(ctx)
-        token = _steps.set(await AgentSteps.begin(task, self.name, ctx.prompt))
+        token = _run.set(Approvals(await AgentSteps.begin(task, self.name, ctx.prompt)))
         try:
             with replay_scope():
                 return await super().wrap_run(ctx, handler=handler)
         finally:
-            _steps.reset(token)
+            _run.reset(token)
+
+    async def wrap_tool_validate(
+        self, ctx: Any, *, call: Any, tool_def: Any, args: Any, handler: Any
+    ) -> Any:
+        """Record that a tool or its validator requires an approval."""
+        try:
+            validated = await handler(args)
+        except ApprovalRequired:
+            await _note_requirement(ctx, call)
+            raise
+        if tool_def.kind == "unapproved":
+            await _note_requirement(ctx, call)
+        return validated
+
+    async def wrap_tool_execute(self, ctx: Any, *, call: Any, **rest: Any) -> Any:
+        """Record that a toolset or a hook requires an approval."""
+        try:
+            return await super().wrap_tool_execute(ctx, call=call, **rest)
+        except ApprovalRequired:
+            await _note_requirement(ctx, call)
+            raise
 
     async def on_run_error(self, ctx: Any, *, error: BaseException) -> Any:
         """Translate a rate limit. This comes after the agent's own retries and fallbacks."""
@@ -111,12 +134,12 @@ class CoordDurability(BaseDurabilityCapability[Any]):
 
     async def durable_sleep(self, seconds: float) -> None:
         """Suspend the task between polls of a provider's background job."""
-        steps = _current_steps()
+        steps = _current_run().steps
         await steps.ctx.sleep(math.ceil(seconds * 1000), key=steps.next_key("sleep"))
 
     def external_event_waiter(self) -> SignalWaiter:
         """Return the waiter for approvals and other external events."""
-        return SignalWaiter(_current_steps)
+        return SignalWaiter(_current_run)
 
 
 def _task() -> AsyncTaskContext:
@@ -125,10 +148,15 @@ def _task() -> AsyncTaskContext:
     return task
 
 
-def _current_steps() -> AgentSteps:
-    steps = _steps.get()
-    assert steps is not None  # `wrap_run` installs the waiter and the sleep
-    return steps
+def _current_run() -> Approvals:
+    run = _run.get()
+    assert run is not None  # `wrap_run` installs the waiter and the sleep
+    return run
+
+
+async def _note_requirement(ctx: Any, call: Any) -> None:
+    if (run := _run.get()) is not None and not ctx.tool_call_approved:
+        await run.note_requirement(call.tool_name, call.tool_call_id)
 
 
 class _Backend(JournalCallableOperationBackend[Any]):
@@ -155,13 +183,15 @@ class _Backend(JournalCallableOperationBackend[Any]):
         if isinstance(operation_id, EventStreamHandlerId) and not self._has_event_handler:
             return await body()  # only `_emitting` sees the event, and ignores it
         # Other capabilities may have operations before or after `wrap_run`.
-        steps = _steps.get() or await AgentSteps.begin(_task(), name, None)
+        approvals = _run.get() or Approvals(await AgentSteps.begin(_task(), name, None))
+        steps = approvals.steps
         executed = False
         is_paid = isinstance(operation_id, ModelRequestId | ModelCompactMessagesId)
         charge = partial(charge_usage, steps.ctx, self._budget)
         ctx = next((part for part in cache_key if isinstance(part, RunContext)), None)
         tool_ctx = ctx if isinstance(operation_id, ToolsetCallToolId) else None
         if tool_ctx is not None:
+            await approvals.check(tool_ctx, steps.peek_key(name, tool_ctx.tool_call_id or ""))
             body = partial(delegates.record_call, tool_ctx, body, charge)
 
         async def run() -> object:
@@ -187,6 +217,7 @@ class _Backend(JournalCallableOperationBackend[Any]):
             raise restored from error
         finally:
             record_durable_unit(executed=executed)
+        approvals.note_step(key)
         return record if tool_ctx is None else delegates.result_of(tool_ctx, record)
 
 
@@ -196,8 +227,8 @@ def _emitting(inner: _EventHandler | None) -> _EventHandler:
     async def handler(ctx: Any, events: AsyncIterable[Any]) -> None:
         async def passed_on() -> AsyncIterator[Any]:
             async for event in events:
-                if (steps := _steps.get()) is not None:
-                    steps.emit(_text_of(event))
+                if (run := _run.get()) is not None:
+                    run.steps.emit(_text_of(event))
                 yield event
 
         stream = passed_on()

@@ -4,29 +4,27 @@ A resume token is `TASK/SIGNAL`. The signal's value is the answer."""
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import Any, Final
 
 import pydantic_core
-from pydantic_ai.external_events import ExternalEventError, ExternalEventWaiter
+from pydantic_ai.external_events import ExternalEventWaiter
 
-from agentnode import WaitTimeoutError
 from coord.client import Client
-from coord.integrations.agent_steps import AgentSteps, digest
-from coord.integrations.pydantic_ai.decisions import Decisions
+from coord.integrations.agent_steps import digest
+from coord.integrations.pydantic_ai.approvals import Approvals
+from coord.integrations.pydantic_ai.decisions import FAILED, Asker, next_answer, signal_of
 
 _TOKEN: Final = re.compile(r"([^/\s]+)/(answer-[0-9a-f]{16})")
-_FAILED: Final = "-failed"
 
 
 class SignalWaiter(ExternalEventWaiter):
     """Suspends the task until a resume token is resolved."""
 
-    def __init__(self, steps: Callable[[], AgentSteps]) -> None:
-        self._steps = steps
+    def __init__(self, approvals: Callable[[], Approvals]) -> None:
+        self._approvals = approvals
 
     async def wait(
         self,
@@ -36,47 +34,20 @@ class SignalWaiter(ExternalEventWaiter):
         timeout: timedelta | None,  # noqa: ASYNC109
     ) -> Any:
         """Pass a token to `ask` in a step, and unless that answers, wait for the token's signal."""
-        steps = self._steps()
+        approvals = self._approvals()
+        if (asker := Asker.behind(ask)) is not None:
+            return await approvals.decide(name, asker, timeout)
+        steps = approvals.steps
         key = steps.next_key(name)
-        signal = f"answer-{digest(key)}"  # unique, so a repeated answer cannot end a later wait
-        decisions = Decisions.asked_by(ask)
+        signal = signal_of(key)
 
         async def announce() -> dict[str, Any]:
             answer = await ask(f"{steps.ctx.task_id}/{signal}")
-            # The journal then shows what is to be decided.
-            return {"answer": answer, "signal": signal, "calls": decisions and decisions.pending()}
+            return {"answer": answer, "signal": signal, "calls": None}
 
         if (answer := (await steps.step(key, announce))["answer"]) is not None:
             return answer
-        if decisions is None:
-            return await _next_answer(steps, signal, timeout)
-        while decisions.pending():
-            answer = await _next_answer(steps, signal, timeout)
-            try:
-                decisions.add(answer)
-            except ValueError as error:
-                steps.ctx.logger.warning(
-                    'answer ignored: send true, false or {"approvals": {"CALL_ID": true}}',
-                    signal=signal,
-                    error=str(error),
-                )
-        return decisions.payload
-
-
-async def _next_answer(steps: AgentSteps, signal: str, patience: timedelta | None) -> Any:
-    try:
-        event = await steps.ctx.wait_any(
-            signal, signal + _FAILED, returns=bytes, key=steps.next_key(signal), timeout_ms=patience
-        )
-    except WaitTimeoutError:
-        raise ExternalEventError(f"No answer arrived within {patience}.") from None
-    try:
-        value = json.loads(event.value or b"null")
-    except (ValueError, RecursionError):
-        value = event.value.decode(errors="replace")
-    if event.name != signal:
-        raise ExternalEventError(str(value))
-    return value
+        return await next_answer(steps, signal, timeout)
 
 
 async def resolve_external_event(client: Client, token: str, payload: object) -> None:
@@ -91,7 +62,7 @@ async def fail_external_event(client: Client, token: str, reason: str) -> None:
     """End the wait that issued a resume token without an answer. Pending tool calls are denied, and
     the model is told the reason."""
     task_id, signal = _parse(token)
-    await client.tasks.signal(task_id, signal + _FAILED, reason, signal_id=signal + _FAILED)
+    await client.tasks.signal(task_id, signal + FAILED, reason, signal_id=signal + FAILED)
 
 
 def _parse(token: str) -> tuple[str, str]:
