@@ -24,9 +24,6 @@ from coord.integrations.keys import names_in, scan
 from coord.integrations.langgraph.batching import Batcher, Offer
 from coord.integrations.langgraph.storage import Record, Storage, Value, decode_value, encode
 
-# In the config of a checkpoint that was read by its ID: the thread's head at that time. LangGraph
-# passes it back to `put`, which tells a deliberate branch from a stale writer by it.
-_HEAD_SEEN: Final = "__coord_head"
 # In the config of a subgraph whose parent branches off an earlier checkpoint.
 _REPLAYING: Final = "__pregel_replay_state"
 _READ_TRIES: Final = 5
@@ -38,6 +35,14 @@ Config = Mapping[str, Any]
 
 class ThreadConflictError(Exception):
     """A checkpoint was rejected because another writer changed the thread first."""
+
+
+class _EarlierId(str):
+    """The ID of an earlier checkpoint that was read on purpose, with the thread's head at that
+    time. LangGraph passes it back to `put`, which tells a branch from a stale writer by it. A key
+    of its own in the config would reach the application, and outlive the run."""
+
+    head: str
 
 
 class Address(NamedTuple):
@@ -108,11 +113,13 @@ class Checkpoints:
         for _ in range(_READ_TRIES):  # retention may delete the head as soon as it has a successor
             head = await self._kv.get(self.storage.key("head", *address[:2]))
             if head is None:
+                self._recent.pop(address[:2], None)  # a run may now start the thread again
                 return None
             latest = head.value.decode()
             found = await self.load(address._replace(id=address.id or latest))
             if found is not None and address.id not in ("", latest):
-                found.config["configurable"][_HEAD_SEEN] = latest
+                earlier = found.config["configurable"]["checkpoint_id"] = _EarlierId(address.id)
+                earlier.head = latest
             if found is not None or address.id:
                 return found
         raise LookupError(
@@ -199,7 +206,7 @@ class Checkpoints:
         expected, known = parent.id, self._recent.get(address[:2])
         if known is not None and known.id != parent.id:
             known = None
-        may_batch = True
+        may_batch, root_key = True, self._root_key(address) if address.namespace else None
         while True:
             old = {} if known is None else known.values
             unchanged = {} if known is None else known.unchanged(versions, new_versions)
@@ -213,6 +220,7 @@ class Checkpoints:
                 result = await self.storage.commit(
                     [
                         *self._conditions(head_key, expected, parent, known),
+                        *([Compare.exists(root_key)] if root_key else ()),
                         *(Compare.missing(offer.change.key) for offer in offers),
                     ],
                     [
@@ -234,10 +242,18 @@ class Checkpoints:
             may_batch = False
             if offers:  # a task may have earlier writes
                 continue
+            if root_key and await self._kv.get(root_key) is None:
+                raise _conflict(address, is_deleted=True)
             head = await self._kv.get(head_key)
             expected, known = head.value.decode() if head else "", None
             if not _may_follow(expected, config, checkpoint, metadata):
                 raise _conflict(address, is_deleted=not expected)
+
+    def _root_key(self, address: Address) -> str | None:
+        """Return the key of the thread's head if this process has seen it. If that is missing, the
+        thread was deleted. Otherwise its first checkpoint may still be on its way."""
+        is_known = (address.thread, "") in self._recent
+        return self.storage.key("head", address.thread, "") if is_known else None
 
     def _conditions(
         self, head_key: str, expected: str, parent: Address, known: Known | None
@@ -313,6 +329,7 @@ class Checkpoints:
         has_delta = known is not None and any(channel in known.deltas for channel, _ in writes)
         needs_head = has_delta and not _is_branching(config)
         was_stored = known is not None and known.id == address.id
+        required = head_key if was_stored else self._root_key(address)
         merged, revision = rows, 0
         may_wait = not has_delta and all(index >= 0 for index in rows)
         while True:
@@ -328,14 +345,14 @@ class Checkpoints:
             compare = [Compare.mod_revision(key, "=", revision)]
             if needs_head:
                 compare.append(Compare.value(head_key, "=", address.id))
-            elif was_stored:
-                compare.append(Compare.exists(head_key))
+            elif required:
+                compare.append(Compare.exists(required))
             reads = [Get(key), Get(head_key), Get(self.storage.key("checkpoint", *address))]
             result = await self.storage.commit(compare, [change], reads)
             if result.succeeded:
                 return
             entry, head, record = map(_entry_of, result.responses)
-            is_deleted = was_stored and head is None
+            is_deleted = required is not None and await self._kv.get(required) is None
             if is_deleted or (needs_head and record and head and head.value.decode() != address.id):
                 raise _conflict(address, is_deleted=is_deleted)
             needs_head = needs_head and bool(record and head)  # the checkpoint may be on its way
@@ -440,14 +457,15 @@ def _conflict(address: Address, *, is_deleted: bool) -> ThreadConflictError:
 def _is_branching(config: Config) -> bool:
     """Return whether a run has started from an earlier checkpoint on purpose."""
     given = config["configurable"]
-    return bool(given.get(_HEAD_SEEN) or (given.get("checkpoint_ns") and given.get(_REPLAYING)))
+    is_earlier = isinstance(given.get("checkpoint_id"), _EarlierId)
+    return is_earlier or bool(given.get("checkpoint_ns") and given.get(_REPLAYING))
 
 
 def _may_follow(head: str, config: Config, checkpoint: Any, metadata: Any) -> bool:
     """Return whether a checkpoint may replace `head` as the latest one."""
     given = config["configurable"]
     parent = given.get("checkpoint_id") or ""
-    if head in (parent, checkpoint["id"], given.get(_HEAD_SEEN)):
+    if head in (parent, checkpoint["id"], getattr(parent, "head", None)):
         return True
     if metadata.get("source") == "fork" or (given.get("checkpoint_ns") and given.get(_REPLAYING)):
         return True

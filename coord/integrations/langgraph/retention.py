@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from langgraph.checkpoint.base.id import UUID
+
 from coord.client import Compare, Delete, InvalidArgumentError, KeyValue, Put, prefix_end
 from coord.integrations.keys import names_in, scan
 from coord.integrations.langgraph.checkpoints import ThreadConflictError
@@ -21,6 +23,7 @@ from coord.integrations.langgraph.storage import (
 
 _KINDS: Final = ("head", "checkpoint", "writes")
 _UPLOAD_GRACE_MS: Final = 600_000
+_UUID_EPOCH: Final = 0x01B21DD213814000  # 1970, in units of 100 ns since 1582
 
 Place = tuple[str, str]  # a namespace and a checkpoint's ID
 
@@ -214,7 +217,34 @@ async def delete_idle_threads(storage: Storage, before_unix_ms: int) -> int:
         if entry is not None and Record.decode(entry.value).written_unix_ms < before_unix_ms:
             is_idle = Compare.mod_revision(head.key, "=", head.mod_revision)
             count += await delete_thread(storage, thread, [is_idle])
+    return count + await _delete_remains(storage, before_unix_ms)
+
+
+async def _delete_remains(storage: Storage, before_unix_ms: int) -> int:
+    """Delete the old keys of threads without a head. A run leaves those if it crashes before its
+    first checkpoint, or if it does not notice that its thread was deleted."""
+    count = 0
+    for kind in "checkpoint", "writes":
+        prefix = storage.key(kind)
+        start, end = prefix.encode(), prefix_end(prefix)
+        while first := (await storage.client.kv.range(start, end, limit=1, keys_only=True)).kvs:
+            thread = names_in(first[0].key, prefix)[0]
+            start, head = prefix_end(storage.key(kind, thread)), storage.key("head", thread, "")
+            if await storage.client.kv.get(head) is None:
+                state = await read_thread(storage, thread)
+                times = [record.written_unix_ms for record in state.records.values()]
+                times += [_created_unix_ms(checkpoint) for _, checkpoint in state.writes]
+                if times and max(times) < before_unix_ms:
+                    count += await delete_thread(storage, thread, [Compare.missing(head)])
     return count
+
+
+def _created_unix_ms(checkpoint: str) -> int:
+    """Return the time in a checkpoint's ID, or 0 if LangGraph did not generate it."""
+    try:
+        return (UUID(checkpoint).time - _UUID_EPOCH) // 10_000
+    except ValueError:
+        return 0
 
 
 async def delete_runs(storage: Storage, run_ids: Collection[str]) -> None:
@@ -246,7 +276,7 @@ async def _copy(storage: Storage, state: Thread, target: str) -> bool:
     """Write the outermost graph's head last, so that the copy appears when it is complete. Return
     False if another writer or a sweep interfered."""
     copies: dict[Value, Value] = {}
-    is_new = [Compare.missing(storage.key("head", target, ""))]
+    conditions = [Compare.missing(storage.key("head", target, ""))]
 
     async def copied(value: Value) -> Value:
         if value.blob and value not in copies:
@@ -254,7 +284,10 @@ async def _copy(storage: Storage, state: Thread, target: str) -> bool:
         return copies.get(value, value)
 
     async def write(key: str, value: bytes) -> bool:
-        return (await storage.commit(is_new, [Put(key, value)])).succeeded
+        result = await storage.commit(conditions, [Put(key, value)])
+        # Until it has a head, the copy looks like the remains of a thread, and may be deleted.
+        conditions[1:] = [Compare.exists(key)]
+        return result.succeeded
 
     for place, record in state.records.items():
         copy = record._replace(

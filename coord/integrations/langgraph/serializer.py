@@ -32,6 +32,12 @@ _NAMING_CODES: Final = (
     jsonplus.EXT_PYDANTIC_V1,
     jsonplus.EXT_PYDANTIC_V2,
 )
+# The constructors in these modules only rearrange their arguments. That is not so for all of
+# LangChain's serializable classes, which include models and prompt templates.
+_DATA_MODULES: Final = tuple(
+    f"langchain_core.{name}"
+    for name in ("agents", "documents", "messages", "outputs", "prompt_values")
+)
 _signature_of: Final = lru_cache(maxsize=256)(inspect.signature)
 
 
@@ -147,7 +153,9 @@ def _only_holds_data(kind: Any) -> bool:
     if issubclass(kind, enum.Enum):
         return True
     if issubclass(kind, BaseModel):
-        return not kind.__pydantic_custom_init__ and kind.__pydantic_post_init__ is None
+        is_known = any(one.__module__.startswith(_DATA_MODULES) for one in (kind, kind.__init__))
+        has_plain_init = is_known or not kind.__pydantic_custom_init__
+        return has_plain_init and kind.__pydantic_post_init__ is None
     if issubclass(kind, tuple):
         return "_fields" in vars(kind) and kind.__bases__ == (tuple,)
     code = getattr(getattr(kind, "__init__", None), "__code__", None)

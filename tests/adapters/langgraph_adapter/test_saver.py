@@ -19,8 +19,12 @@ from tests.support.extras import needs_extra
 needs_extra("langgraph")
 
 import ormsgpack
+from langchain_core.agents import AgentAction, AgentFinish, AgentStep
 from langchain_core.messages import AIMessage
+from langchain_core.outputs import Generation
+from langchain_core.prompts import PromptTemplate
 from langgraph.channels.delta import DeltaChannel
+from langgraph.checkpoint.base import empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.graph import END, START, StateGraph
 from langgraph.types import Command, Send, interrupt
@@ -515,3 +519,62 @@ def test_stored_names_are_neither_imported_nor_called(code: int, name: tuple[str
 def test_other_formats_are_refused(form: str) -> None:
     with pytest.raises(TypeError, match="is not accepted"):
         SafeSerializer().loads_typed((form, b"{}"))
+
+
+def test_the_data_classes_of_langchain_are_accepted() -> None:
+    serde, action = SafeSerializer(), AgentAction("search", {"for": "rain"}, "log")
+    values = [
+        action,
+        AgentFinish({"a": 1}, ""),
+        AgentStep(action=action, observation=1),
+        Generation(text="a"),
+    ]
+    assert serde.loads_typed(serde.dumps_typed(values)) == values
+    with pytest.raises(TypeError, match="not a plain data class"):
+        serde.dumps_typed(PromptTemplate.from_template("{a}"))
+
+
+@pytest.mark.parametrize("durability", ["sync", "async", "exit"])
+async def test_the_config_of_a_snapshot_can_be_reused(
+    cluster: LocalCluster, durability: str
+) -> None:
+    graph = chain(CoordSaver(cluster.client), says("a"), says("b"))
+    await graph.ainvoke({"log": []}, THREAD)
+    listed = [one.config async for one in graph.aget_state_history(THREAD)][1]
+    read = (await graph.aget_state(listed)).config
+    assert read == listed
+    for _ in range(2):
+        assert await graph.ainvoke(None, read, durability=durability) == {"log": ["a", "b"]}
+        output = await graph.ainvoke({"log": ["new"]}, read, durability=durability)
+        assert output == {"log": ["a", "new", "a", "b"]}
+        edited = await graph.aupdate_state(read, {"log": ["edit"]})
+        assert await graph.ainvoke(None, edited) == {"log": ["a", "edit", "b"]}
+
+
+@pytest.mark.parametrize("durability", ["sync", "async"])
+async def test_a_run_leaves_nothing_in_a_deleted_thread(
+    cluster: LocalCluster, durability: str
+) -> None:
+    saver = CoordSaver(cluster.client)
+
+    async def delete(state: Log) -> Log:
+        await asyncio.sleep(1)
+        await CoordSaver(cluster.client).adelete_thread("a/b")
+        return {"log": ["private"]}
+
+    graph = chain(saver, delete, says("private"), chain(None, says("private")))
+    with pytest.raises(ThreadConflictError, match="deleted"):
+        await graph.ainvoke({"log": []}, THREAD, durability=durability)
+    assert await cluster.client.kv.get_prefix("langgraph/") == []
+    assert await chain(saver, says("new")).ainvoke({"log": []}, THREAD) == {"log": ["new"]}
+
+
+async def test_old_writes_without_a_thread_are_deleted(cluster: LocalCluster) -> None:
+    saver = CoordSaver(cluster.client)
+    ids = {"new": empty_checkpoint()["id"], "old": "1ea00000-0000-6000-8000-000000000000"}
+    for thread, checkpoint in ids.items():
+        config = {"configurable": {"thread_id": thread, "checkpoint_id": checkpoint}}
+        await saver.aput_writes(config, [("log", ["private"])], "task")
+    assert await saver.adelete_idle_threads(timedelta(days=1)) == 1
+    (left,) = await cluster.client.kv.get_prefix("langgraph/")
+    assert left.key.startswith(b"langgraph/writes/new/")
