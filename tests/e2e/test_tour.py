@@ -105,5 +105,5 @@ def test_the_tutorial_works_when_pasted(port: int, tmp_path: Path) -> None:
     first_step = 'until [[ $(coord task journal "$task") == *ask_model* ]]; do :; done\n'
     printed = paste(commands(page, port).replace("kill -9", f"{first_step}kill -9"), tmp_path, port)
     assert printed.count("asking: the history") == printed.count("published:") == 1
-    assert '"Approved by Ada"' in printed
+    assert '"Published"' in printed
     assert "1 passed" in printed

@@ -15,6 +15,7 @@ import pytest
 
 from coord.client import (
     Charges,
+    Client,
     Compare,
     Get,
     HeartbeatItem,
@@ -30,8 +31,9 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
-from coord.client.journal_types import CHANGED_REASON, PARKED_KEY
+from coord.client.journal_types import CHANGED_REASON, PARKED_KEY, JournalCall
 from coord.client.sync import client as sync
+from coord.client.tasks.approvals import ApprovalCalls
 from coord.node.node import Node
 
 _numbers = itertools.count(1)
@@ -284,6 +286,21 @@ async def _(face: Face, _: Cluster) -> None:
     assert await face.call("tasks.signal", task.task_id, "go") is False
     entry = await face.call("tasks.suspend", task, "wait", ["go"])
     assert entry.signal == "go"
+
+
+@sample("tasks.approvals")
+@sample("tasks.wait_for_approval")
+@sample("tasks.approval_content")
+@sample("tasks.decide")
+async def _(face: Face, cluster: Cluster) -> None:
+    task = await face.claimed()
+    call = JournalCall(task.task_id, task.fencing_token, "ask")
+    async with Client([cluster.leader.config.listen]) as worker:
+        await ApprovalCalls(worker).request(call, b"[1]", name="go")
+    request = await face.call("tasks.wait_for_approval", task.task_id, "go")
+    assert await face.call("tasks.approvals", task.task_id) == [request]
+    assert await face.call("tasks.approval_content", request) == [1]
+    assert await face.call("tasks.decide", task.task_id, "go", approve=True) == request.request_id
 
 
 # ---- journals

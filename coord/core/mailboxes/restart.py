@@ -18,6 +18,7 @@ from coord.core.blobs.attaching import OUTCOME, check_upload, names_in, take_upl
 from coord.core.boards.store import BOARD_SIGNAL
 from coord.core.journal.output import output_after_restart
 from coord.core.journal.state import (
+    APPROVAL,
     RESTART_KEY,
     Entry,
     EntryState,
@@ -96,7 +97,8 @@ def _signals_after_restart(old: list[Entry], token: int) -> list[Entry]:
     unread: list[Entry] = []
     consumed: list[Entry] = []
     for one in old:
-        if one.signal.startswith(_OF_CALLS):
+        is_decision = one.detail and one.signal.startswith(APPROVAL)
+        if is_decision or one.signal.startswith(_OF_CALLS):
             continue
         if one.state == _SIGNAL:
             unread.append(one)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from coord.core.base.invariants import invariant
+from coord.core.journal.approvals import requests_of
 from coord.core.journal.state import JournalTables
 from coord.core.state import State
 
@@ -10,8 +11,13 @@ from coord.core.state import State
 def check(state: State) -> None:
     """Check the invariants. Raises InvariantViolation."""
     journals: JournalTables = state.parts["journal"]
+    for serial, _ in journals.undecided:
+        invariant(journals.journals.get(serial) is not None, "an approval has its journal", serial)
     for serial, journal in journals.journals.items():
         task = state.tasks.get(serial)
+        for request in requests_of(journals, serial) if task and journal.approvals else ():
+            is_listed = (serial, request.number) in journals.undecided
+            invariant(is_listed == (request.decision is None), "undecided approvals", request)
         wait = None if task is None else task.wait
         if task is None or wait is None or not wait.key:
             continue

@@ -39,8 +39,8 @@ async def test_tutorial(open_page, cluster):
     await project.run(page.block("kill -9"))
     await cluster.advance(30)
     assert (await project.run(page.block("coord task journal"))).count("ask_model:") == 3
-    printed = await project.run(page.block("coord task signal"))
-    assert '"Approved by Ada"' in printed
+    printed = await project.run(page.block("coord task approve "))
+    assert '"Published"' in printed
     assert printed.count("published: Notes on the history of tides.") == 1
     assert "asking" not in printed
 
@@ -71,16 +71,20 @@ async def test_waits(open_page, cluster):
     page, project = await open_page("guides/waits.md")
     guide = project.load("tasks.py")
     cluster.work(guide.agent)
+    await project.run(page.block("coord task approve "))
+    assert await guide.publish.handle(project.variables["task"]).result() == "published: News"
+    assert await (await guide.publish.submit("Weather")).result() == "expired"
+    rejected = await guide.publish.submit("Sport")
+    await rejected.wait_for_approval("article")
+    await guide.review(cluster.client, lambda content: content != "Sport")
+    assert await rejected.result() == "rejected by Ada"
+
     await project.run(page.block("coord task signal"))
-    approved, twice, ignored = [
-        guide.publish.handle(project.variables["task"]),
-        *await guide.publish.map(["Sport", "Weather"]),
-    ]
+    twice = await guide.ship.submit("order-8")
     for _ in range(2):
-        await guide.on_approval(twice.task_id, "event-1")
-    assert await approved.result() == "News, approved by Ada"
-    assert await twice.result() == "Sport, approved by Ada"
-    assert await ignored.result() == "expired"
+        await guide.on_payment(twice.task_id, "event-1")
+    assert await guide.ship.handle(project.variables["task"]).result() == "order-7: 40 paid"
+    assert await twice.result() == "order-8: 40 paid"
 
 
 async def test_streaming(open_page, cluster):

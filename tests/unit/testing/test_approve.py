@@ -21,9 +21,9 @@ from coord.client import (
     TaskFailedError,
     TaskState,
 )
-from coord.core.invariants import check_state
 from coord.core.waits import queries
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.blobs import checked_state
 
 agent = Agent()
 
@@ -61,13 +61,9 @@ def refund(ctx: TaskContext) -> int:
     return ctx.approve("refund", {"lines": [REFUND]})["lines"][0].amount
 
 
-def check(cluster: LocalCluster) -> None:
-    check_state(cluster._server.state_machine.machine.state)
-
-
 async def pending(cluster: LocalCluster) -> list[str]:
     await cluster.advance(15)
-    check(cluster)
+    checked_state(cluster)
     return sorted(one.summary for one in await cluster.client.tasks.approvals())
 
 
@@ -128,6 +124,7 @@ async def test_the_cluster_applies_the_deadline_even_without_a_worker(cluster):
     assert [await early.result(), await late.result()] == ["a", "expired"]
 
 
+@pytest.mark.slow
 async def test_concurrent_requests_get_their_own_decisions_through_any_crash():
     async def scenario(cluster: LocalCluster) -> None:
         cluster.work(agent)
@@ -197,7 +194,7 @@ async def test_a_cancelled_task_accepts_decisions_again_after_a_retry(cluster):
         await handle.decide("send")
     await cluster.client.tasks.retry(handle.task_id)
     await handle.decide("send")
-    check(cluster)
+    checked_state(cluster)
     await cluster.advance(hours=2)
     cluster.work(agent)
     assert await handle.result() == "a"
@@ -304,7 +301,7 @@ async def test_content_of_any_size_is_shown_and_returned_whole(cluster, content)
     assert await cluster.client.tasks.approval_content(request) == content
     await handle.decide("a: b")
     assert await handle.result()
-    check(cluster)
+    checked_state(cluster)
 
 
 async def test_another_branch_cannot_change_what_is_approved(cluster):
