@@ -44,6 +44,7 @@ QUICK_TIMING = Timing(
     agent_default_s=2.0,
     agent_steady_s=3.0,
     suspended=50,
+    lost_runs=50,
     blob_bytes=32 << 20,
     task_rate=300.0,
 )

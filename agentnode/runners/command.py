@@ -24,7 +24,7 @@ attempt, like a handler that raises `Overloaded`.
 When a task is cancelled, its whole process group gets SIGTERM, and SIGKILL if that does not end it
 in time. What a command has left behind when it ends is removed in the same way. When the worker
 itself gets SIGKILL, its commands go on without it. Their results count for nothing, and what they
-do outside should carry the fencing token.
+do outside should carry the fencing token. Its keeper releases the tasks once they have ended.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ from agentnode.base.durations import Duration, to_ms
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Stopped, bounded, from_exception
 from agentnode.base.ports import ClaimedTask, CoordError
+from agentnode.base.process_groups import Kind, own_groups
 from agentnode.base.tracing import trace_variables
 from agentnode.base.values import no_constant
 from agentnode.errors import Overloaded, PermanentError, TaskCancelledError
@@ -111,7 +112,7 @@ class ExecRunner:
         return await run.finish(await self._run(run, held, services))
 
     async def _run(self, run: Run, held: HeldTask, services: ContextServices) -> Outcome:
-        loop, claim = asyncio.get_running_loop(), held.claim
+        claim = held.claim
         context = AsyncTaskContext(held, services, run)
         try:
             if self._dialogue:
@@ -123,12 +124,8 @@ class ExecRunner:
             return from_exception(error, ())
         output = _Output(context)
         try:
-            transport, _ = await loop.subprocess_exec(
-                lambda: output,
-                *self.command,
-                start_new_session=True,
-                env={**await self._environment(context), **trace_variables(held)},
-            )
+            environment = {**await self._environment(context), **trace_variables(held)}
+            transport, record = await self._start(output, environment)
         except TaskCancelledError:
             return Stopped()
         except CoordError as error:
@@ -151,6 +148,7 @@ class ExecRunner:
                     await output.closed
         finally:
             group.kill()
+            own_groups().remove(record)
             if dialogue is not None:
                 run.close()
                 await dialogue.close()
@@ -158,6 +156,21 @@ class ExecRunner:
         if held.cancelled.is_set() or run.is_suspended:
             return Stopped()
         return output.outcome(transport.get_returncode())
+
+    async def _start(
+        self, output: _Output, environment: Mapping[str, str]
+    ) -> tuple[asyncio.SubprocessTransport, int]:
+        """Start the command. Return it with its index in the worker's table of process groups."""
+        record = own_groups().add(Kind.COMMAND)
+        try:
+            transport, _ = await asyncio.get_running_loop().subprocess_exec(
+                lambda: output, *self.command, start_new_session=True, env=environment
+            )
+        except BaseException:
+            own_groups().remove(record)
+            raise
+        own_groups().update(record, Kind.COMMAND, transport.get_pid())
+        return transport, record
 
     async def _environment(self, context: AsyncTaskContext) -> Mapping[str, str]:
         if not self._roles:

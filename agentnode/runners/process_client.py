@@ -1,92 +1,176 @@
-"""The worker's side of a process that runs handlers (`agentnode.runners.process_main`), one after
-the other."""
+"""The worker's side of a process that runs handlers (`agentnode.runners.process_main`)."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import json
 import os
 import signal
 import socket
 import sys
 from asyncio.subprocess import Process
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from agentnode.base import identity, logs
+from agentnode.base.exit_status import how_it_ended
+from agentnode.base.held import HeldTask
+from agentnode.base.process_groups import Kind, own_groups
 from agentnode.runners.lease_feed import LeaseFeed
 
 MAX_LINE_BYTES: Final = 2**31  # a claim can carry several large values, in base64
+PULSE_S: Final = 2.0  # how often the process shows that its event loop runs
+# The longest that an event loop with other tasks on it may be silent: so many leases, and at least
+# so long.
+SILENT_LEASES: Final = 2
+SILENT_S: Final = 30.0
+_FEED_DELAY_S: Final = 0.02
+_COMMAND: Final = ("-P", "-X", "faulthandler", "-m", "agentnode.runners.process_main")
+
+
+class Attempt(Protocol):
+    """An attempt that runs in a handler process."""
+
+    held: HeldTask
+    is_waiting: bool  # it has lent its slot
+    is_stuck: bool  # it ignores its cancellation
+
+    def take(self, message: dict[str, Any]) -> None: ...
+
+    def crashed(self, how: str, group_size: int) -> None: ...
 
 
 class HandlerProcess:
-    """One such process. Each message to and from it is a line of JSON."""
+    """A process that loads the handlers from `reference`, in the working directory `folder`. It
+    starts in the background, and is stopped after `idle_s` without a task. Each message is a line
+    of JSON, whose `token` is the fencing token of an attempt."""
 
-    def __init__(
-        self,
-        process: Process,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        leases: LeaseFeed,
-    ) -> None:
-        self.leases = leases
-        self.busy = False  # with a task whose outcome is not known yet
-        self._process = process
-        self._reader = reader
-        self._writer = writer
+    def __init__(self, reference: str, folder: str, *, idle_s: float = float("inf")) -> None:
+        self.has_ended = False
+        self._attempts: dict[int, Attempt] = {}
+        self._process: Process | None = None
+        self._writer: asyncio.StreamWriter | None = None
+        self._leases: LeaseFeed | None = None
+        self._unsent: list[bytes] = []
+        self._renewed: list[HeldTask] = []
+        self._max_idle_s = idle_s
+        self._idle_s = 0.0
+        self._silent_s = -float("inf")  # loading the handlers may take any time
+        self._how_it_ended = ""
+        self._running = asyncio.create_task(
+            self._run(reference, folder), context=contextvars.Context()
+        )
 
-    @classmethod
-    async def start(cls, reference: str, folder: str) -> HandlerProcess:
-        """Start a process that loads the handlers from `reference`, in this working directory."""
-        ours, theirs = socket.socketpair()
-        our_feed, their_feed = socket.socketpair(type=socket.SOCK_DGRAM)
+    @property
+    def load(self) -> int:
+        """The number of attempts in the process."""
+        return len(self._attempts)
+
+    @property
+    def is_waiting(self) -> bool:
+        return all(one.is_waiting for one in self._attempts.values())
+
+    def add(self, attempt: Attempt) -> None:
+        self._attempts[attempt.held.claim.fencing_token] = attempt
+        self._idle_s = 0.0
+
+    def remove(self, attempt: Attempt) -> None:
+        del self._attempts[attempt.held.claim.fencing_token]
+        self.kill_if_stuck()
+
+    def say(self, held: HeldTask, message: dict[str, Any]) -> None:
+        """Send a message about an attempt. Nothing happens if it has ended."""
+        token = held.claim.fencing_token
+        if token not in self._attempts:
+            return
+        line = json.dumps({"token": token, **message}).encode() + b"\n"
+        if self._writer is None:
+            self._unsent.append(line)
+        elif not self._writer.is_closing():
+            self._writer.write(line)
+
+    def renewed(self, held: HeldTask) -> None:
+        """Put a renewal on the lease feed, in a batch with those of other attempts."""
+        if not self._renewed:
+            asyncio.get_running_loop().call_later(_FEED_DELAY_S, self._feed)
+        self._renewed.append(held)
+
+    def kill_if_stuck(self) -> None:
+        """Kill the process if it only runs handlers that ignore their cancellation."""
+        if self._attempts and all(one.is_stuck for one in self._attempts.values()):
+            self._kill()
+
+    def _kill(self) -> None:
+        """Kill the process, and everything it has started that stayed in its group."""
+        self.has_ended = True
+        if self._process is not None and self._process.returncode is None:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+
+    def _feed(self) -> None:
+        renewed, self._renewed = self._renewed, []
+        if self._leases is not None:
+            self._leases.send(*renewed)
+
+    async def _run(self, reference: str, folder: str) -> None:
+        how = "was stopped"
+        try:
+            with contextlib.ExitStack() as stack:
+                stack.callback(asyncio.create_task(self._watch()).cancel)
+                await self._listen(await self._start(reference, folder, stack))
+            assert self._process is not None
+            code = await self._process.wait()
+            how = how_it_ended(code) + (" before the handler returned" if code >= 0 else "")
+        except Exception as error:
+            how = f"failed: {error}"
+        finally:
+            self.has_ended = True
+            for attempt in self._attempts.values():
+                attempt.crashed(self._how_it_ended or how, self.load)
+
+    async def _start(
+        self, reference: str, folder: str, stack: contextlib.ExitStack
+    ) -> asyncio.StreamReader:
+        ours, theirs = map(stack.enter_context, socket.socketpair())
+        feed, their_feed = map(stack.enter_context, socket.socketpair(type=socket.SOCK_DGRAM))
         with theirs, their_feed:
-            process = await asyncio.create_subprocess_exec(
-                *(
-                    sys.executable,
-                    "-P",
-                    "-X",
-                    "faulthandler",
-                    "-m",
-                    "agentnode.runners.process_main",
-                ),
+            self._process = await asyncio.create_subprocess_exec(
+                *(sys.executable, *_COMMAND),
                 *(str(theirs.fileno()), str(their_feed.fileno()), reference, *logs.settings()),
                 stdin=asyncio.subprocess.PIPE,
                 pass_fds=(theirs.fileno(), their_feed.fileno()),
                 start_new_session=True,
                 cwd=folder,
             )
-        identity.hand_over(process)
-        reader, writer = await asyncio.open_connection(sock=ours, limit=MAX_LINE_BYTES)
-        return cls(process, reader, writer, LeaseFeed(our_feed))
+        stack.callback(own_groups().remove, own_groups().add(Kind.HANDLERS, self._process.pid))
+        stack.callback(self._kill)
+        identity.hand_over(self._process)
+        self._leases = LeaseFeed(feed)
+        link = socket.socket(fileno=ours.detach())  # the transport closes it
+        reader, self._writer = await asyncio.open_connection(sock=link, limit=MAX_LINE_BYTES)
+        stack.callback(self._writer.close)
+        self._writer.write(b"".join(self._unsent))
+        self._unsent.clear()
+        return reader
 
-    @property
-    def has_ended(self) -> bool:
-        """True once the process is gone."""
-        return self._process.returncode is not None
-
-    def say(self, message: dict[str, Any]) -> None:
-        """Send a message. Nothing happens if the process is gone."""
-        if not self._writer.is_closing():
-            self._writer.write(json.dumps(message).encode() + b"\n")
-
-    async def hear(self) -> dict[str, Any] | None:
-        """Return the next message; None if the process will send no more."""
+    async def _listen(self, reader: asyncio.StreamReader) -> None:
         with contextlib.suppress(OSError, ValueError):
-            if line := await self._reader.readline():
-                message: dict[str, Any] = json.loads(line)
-                return message
-        return None
+            while not self.has_ended and (line := await reader.readline()):
+                message, self._silent_s = json.loads(line), 0.0
+                if attempt := self._attempts.get(message.get("token")):
+                    attempt.take(message)
 
-    def kill(self) -> None:
-        """Kill the process, and everything it has started that stayed in its group."""
-        if not self.has_ended:
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._process.pid, signal.SIGKILL)
-
-    async def end(self) -> int:
-        """Kill the process, and return its exit code once it is gone."""
-        self._writer.close()
-        self.leases.end.close()
-        self.kill()
-        return await self._process.wait()
+    async def _watch(self) -> None:
+        """Kill the process if it is not needed, or if a handler blocks the others. Time is counted
+        in pulses, so that a pause of the worker is not mistaken for silence."""
+        while self._idle_s < self._max_idle_s:
+            await asyncio.sleep(PULSE_S)
+            self._idle_s += 0 if self._attempts else PULSE_S
+            self._silent_s += PULSE_S
+            if self.load > 1 and self._silent_s > SILENT_S:
+                lease_ms = max(one.held.claim.lease_ttl_ms for one in self._attempts.values())
+                if self._silent_s > SILENT_LEASES * lease_ms / 1_000:
+                    self._how_it_ended = "was killed because its event loop was blocked"
+                    break
+        self._kill()

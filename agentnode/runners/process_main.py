@@ -1,5 +1,5 @@
 """The entry point of a handler process (see `agentnode.runners.process_pool`). It loads the
-handlers, and runs one task at a time.
+handlers, and runs the tasks that the worker sends.
 
     python -m agentnode.runners.process_main FD LEASE_FD MODULE[:NAME] LOG_FORMAT LOG_LEVEL
 
@@ -24,7 +24,7 @@ from typing import Any
 from agentnode.base import identity, logs
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.lending import Lender
-from agentnode.base.outcome import Done, Failed, Outcome, give_up_locks
+from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
 from agentnode.base.tracing import continued, start_export
 from agentnode.errors import LoadError
@@ -36,7 +36,8 @@ from agentnode.runners.in_process import RegistryRunner, in_task
 from agentnode.runners.lease_feed import LeaseFeed
 from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import guarded, new_loop
-from agentnode.runners.process_client import MAX_LINE_BYTES
+from agentnode.runners.process_client import MAX_LINE_BYTES, PULSE_S
+from agentnode.runners.quarantine import is_suspect
 from coord.client import Client
 from coord.client.tasks.emitting import Emitter
 from coord.pb.output_pb2 import EmitItem
@@ -61,6 +62,7 @@ class _Worker:
     def __init__(self, writer: asyncio.StreamWriter, held: HeldTask) -> None:
         self.draining = False
         self._writer = writer
+        self._task = held
         self._answers: dict[int, asyncio.Future[Any]] = {}
         self._last_number = 0
         self._held = {held.key}  # nothing once the attempt has ended
@@ -131,7 +133,7 @@ class _Worker:
 
     async def finish(self, held: HeldTask, outcome: Outcome) -> None:
         """Hand over the outcome. The worker hears nothing more of this attempt, even if the handler
-        has left threads behind: the next message is about the next task."""
+        has left threads behind."""
         await self._output.flush(self._held, _FLUSH_S)
         self.say({"outcome": wire.outcome_to_json(outcome)})
         self._held.clear()
@@ -156,6 +158,19 @@ class _Worker:
         self.reported(held)
         return bool(await self._ask("confirm"))
 
+    def receive(self, message: dict[str, Any]) -> None:
+        """Handle a message from the worker."""
+        held = self._task
+        if "answer" in message:
+            self.answered(message)
+        elif "ends_at" in message:
+            held.end_by(message["ends_at"], message["why"])
+        elif "cancel" in message:
+            held.cancel(CancelReason(message["cancel"]), message["detail"])
+        else:
+            held.lease_start = message["lease_start"]
+            self.draining = message["draining"]
+
     def answered(self, message: dict[str, Any]) -> None:
         waiting = self._answers.pop(message["answer"], None)
         if waiting is None or waiting.done():
@@ -176,6 +191,7 @@ class _Worker:
 
     def _send(self, message: dict[str, Any]) -> None:
         if self._held:
+            message = {"token": self._task.claim.fencing_token, **message}
             self._writer.write(json.dumps(message).encode() + b"\n")
 
     async def _ask(self, *what: Any) -> Any:
@@ -185,25 +201,6 @@ class _Worker:
         answer = self._answers[number] = asyncio.get_running_loop().create_future()
         self.say({"ask": number, "what": what})
         return await answer
-
-
-async def _listen(reader: asyncio.StreamReader, worker: _Worker, held: HeldTask) -> dict[str, Any]:
-    """Do what the worker says, and return the next claim."""
-    with contextlib.suppress(OSError):
-        while line := await reader.readline():
-            message: dict[str, Any] = json.loads(line)
-            if "claim" in message:
-                return message
-            if "answer" in message:
-                worker.answered(message)
-            elif "ends_at" in message:
-                held.end_by(message["ends_at"], message["why"])
-            elif "cancel" in message:
-                held.cancel(CancelReason(message["cancel"]), message["detail"])
-            else:
-                held.lease_start = message["lease_start"]
-                worker.draining = message["draining"]
-    os._exit(_EXIT_ORPHANED)  # nobody is there to commit what the handler would go on with
 
 
 @functools.cache
@@ -233,31 +230,64 @@ async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadErr
     return await in_task(RegistryRunner(registry).run(held, services))
 
 
+async def _run(held: HeldTask, worker: _Worker, registry: Registry | LoadError) -> None:
+    """Run one attempt, from the claim to the outcome."""
+    try:
+        with continued(held):
+            outcome = await _attempt(held, worker, registry)
+    except Exception as error:
+        outcome = Failed(f"the attempt could not be run: {describe(error)}")
+    if held.span is not None:  # another suspect may crash the process at any time
+        await asyncio.to_thread(flush, _SPANS_S if is_suspect(held.claim) else 0)
+    await worker.finish(held, outcome)
+    if isinstance(outcome, Done) and outcome.locks:  # the worker commits meanwhile
+        loop = asyncio.get_running_loop()
+        loop.call_later(held.claim.lease_ttl_ms / 1_000, give_up_locks, outcome.locks)
+
+
+def _pulse(writer: asyncio.StreamWriter) -> None:
+    writer.write(b"{}\n")
+    asyncio.get_running_loop().call_later(PULSE_S, _pulse, writer)
+
+
 async def serve(fd: int, lease_fd: int, registry: Registry | LoadError) -> None:
-    """Run one attempt after the other, each from the claim to the outcome."""
+    """Run attempts until the worker is gone."""
     link = socket.socket(fileno=fd)
     link.set_inheritable(False)
+    link.sendall(b"{}\n")  # the first pulse, before any handler can block the event loop
     reader, writer = await asyncio.open_connection(sock=link, limit=MAX_LINE_BYTES)
     leases = LeaseFeed(socket.socket(fileno=lease_fd))
     asyncio.get_running_loop().add_reader(leases.end, leases.drain)
-    message = json.loads(await reader.readline())
-    while True:
-        claim = wire.claim_from_json(message["claim"])
-        held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
-        held.arrived_s = message["arrived_s"]
-        held.catch_up = functools.partial(leases.update, held)
-        worker = _Worker(writer, held)
-        listening = asyncio.ensure_future(_listen(reader, worker, held))
-        with guarded():
-            with continued(held):
-                outcome = await _attempt(held, worker, registry)
-            if held.span is not None:  # after a lost lease, the process is killed with the outcome
-                await asyncio.to_thread(flush, _SPANS_S if claim.lost_leases else 0)
-            await worker.finish(held, outcome)
-            if isinstance(outcome, Done) and outcome.locks:  # the worker commits meanwhile
-                loop = asyncio.get_running_loop()
-                loop.call_later(claim.lease_ttl_ms / 1_000, give_up_locks, outcome.locks)
-            message = await listening
+    _pulse(writer)
+    workers: dict[int, _Worker] = {}
+    with guarded():
+        async with asyncio.TaskGroup() as attempts:
+            while message := await _next_message(reader):
+                token = message["token"]
+                if "claim" in message:
+                    held = _held_task(message, leases)
+                    workers[token] = _Worker(writer, held)
+                    attempt = attempts.create_task(_run(held, workers[token], registry))
+                    attempt.add_done_callback(functools.partial(workers.pop, token))
+                elif token in workers:
+                    workers[token].receive(message)
+            os._exit(_EXIT_ORPHANED)  # no worker is left to commit what the handlers produce
+
+
+async def _next_message(reader: asyncio.StreamReader) -> dict[str, Any] | None:
+    try:
+        return dict(json.loads(await reader.readline()))
+    except (OSError, ValueError):
+        return None
+
+
+def _held_task(message: dict[str, Any], leases: LeaseFeed) -> HeldTask:
+    claim = wire.claim_from_json(message["claim"])
+    held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
+    held.arrived_s = message["arrived_s"]
+    held.catch_up = leases.drain
+    leases.update(held)
+    return held
 
 
 def main() -> None:

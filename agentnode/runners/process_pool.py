@@ -1,9 +1,8 @@
-"""Handlers in processes of their own: those of suspects, and those that ask for it.
+"""Handlers in separate processes: those of suspects, and those that ask for it.
 
-A suspect is a task whose worker was lost before. If its handler kills its process, no other task is
-affected. The store hands out such a task like any other. Claiming it alone would not do: a worker
-that is always busy never holds nothing, so the task would starve, or slots would stay idle. In its
-own process the task fails alone, with an error that says how the process ended.
+A suspect is a task that may have crashed its earlier workers. It runs in the small pool of
+`agentnode.runners.quarantine`, where a crash does not affect the worker. The task that crashes a
+process alone fails, with an error that says how the process ended.
 
 A handler that computes asks for a process (`@agent.task(process=True)`), so that it shares its
 interpreter with nobody. Its process stays, and runs the next such task.
@@ -16,11 +15,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from agentnode.base.exit_status import how_it_ended
 from agentnode.base.held import HeldTask
-from agentnode.base.outcome import Failed, Outcome, Stopped
+from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.base.ports import Charges, CoordError
 from agentnode.base.tracing import claim_for_subprocess
 from agentnode.handler.context import ContextServices
@@ -29,9 +27,17 @@ from agentnode.replay.waits import Suspension, suspend
 from agentnode.runners import process_protocol as wire
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.runners.process_client import HandlerProcess
+from agentnode.runners.quarantine import Quarantine, is_suspect
 from coord.client.tasks.emitted import Encoded
 
 _NEWS_PER_LEASE: Final = 10
+_QUARANTINE_IDLE_S: Final = 30.0
+_REGROUP_MS: Final = 100
+
+
+class _Crash(NamedTuple):
+    how: str
+    group_size: int  # the number of attempts in the process
 
 
 class IsolatingRunner(RegistryRunner):
@@ -47,29 +53,46 @@ class IsolatingRunner(RegistryRunner):
         self._folder = folder
         self._kill_after_s = kill_after_ms / 1_000
         self._idle: list[HandlerProcess] = []
+        self._quarantine = Quarantine(
+            lambda: HandlerProcess(reference, folder, idle_s=_QUARANTINE_IDLE_S)
+        )
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
-        handler, suspect = self.handler_of(held), held.claim.lost_leases > 0
-        if handler is None or not (suspect or handler.process):
-            return await super().run(held, services)
-        process = None if suspect else self._idle_one()
-        process = process or await HandlerProcess.start(self._reference, self._folder)
-        try:
-            return await _Apart(held, services, process, self._kill_after_s).run()
-        finally:
-            if suspect or process.busy:
-                await process.end()
-            else:
-                self._idle.append(process)
+        handler = self.handler_of(held)
+        if handler is not None and handler.process:
+            return await self._run_in_own_process(held, services)
+        if handler is not None and is_suspect(held.claim):
+            return await self._run_suspect(held, services)
+        return await super().run(held, services)
 
-    def _idle_one(self) -> HandlerProcess | None:
-        """Return a process that waits for its next task. Nobody misses those that have ended."""
-        while self._idle:
-            process = self._idle.pop()
-            if not process.has_ended:
-                return process
-            process.leases.end.close()
-        return None
+    async def _run_in_own_process(self, held: HeldTask, services: ContextServices) -> Outcome:
+        self._idle = [one for one in self._idle if not one.has_ended]
+        process = self._idle.pop() if self._idle else HandlerProcess(self._reference, self._folder)
+        ending = await _Apart(held, services, process, self._kill_after_s).run()
+        if isinstance(ending, _Crash):
+            return Failed(f"the handler's process {ending.how}")
+        self._idle.append(process)
+        return ending
+
+    async def _run_suspect(self, held: HeldTask, services: ContextServices) -> Outcome:
+        task_id, lost = held.claim.task_id, held.claim.lost_leases
+        process = self._quarantine.place(task_id)
+        if process is None:
+            # Waiting here would occupy a slot, and count against the attempt's timeout.
+            why = "it must run in isolation, and the worker's isolation processes are busy"
+            return Unhandled(why, delay_ms=self._quarantine.retry_delay_ms())
+        ending = await _Apart(held, services, process, self._kill_after_s).run()
+        if not isinstance(ending, _Crash):
+            return ending
+        self._quarantine.crashed(task_id, ending.group_size)
+        if ending.group_size > 1:
+            why = f"the process that it shared with other isolated tasks {ending.how}"
+            return Unhandled(why, delay_ms=_REGROUP_MS)
+        workers = "worker was" if lost == 1 else "workers were"
+        return Failed(
+            f"the handler's process {ending.how}; it ran in a separate process because {lost} "
+            f"{workers} lost while running this task"
+        )
 
 
 class _Apart:
@@ -82,26 +105,29 @@ class _Apart:
         process: HandlerProcess,
         kill_after_s: float,
     ) -> None:
-        self._held = held
+        self.held = held
+        self.is_waiting = self.is_stuck = False
         self._services = services
         self._process = process
         self._kill_after_s = kill_after_s
-        self._outcome: Outcome | None = None
+        self._ending: asyncio.Future[Outcome | _Crash] = asyncio.Future()
         self._asked: set[asyncio.Future[None]] = set()
         self._killing: asyncio.TimerHandle | None = None
         self._lending = ExitStack()
 
-    async def run(self) -> Outcome:
-        """Return how the attempt ended. Without an outcome of its own, the process is gone then."""
+    async def run(self) -> Outcome | _Crash:
+        """Return how the attempt ended."""
+        claim = wire.claim_to_json(claim_for_subprocess(self.held))
         news = asyncio.ensure_future(self._tell_news())
-        self._process.busy = True
+        self._process.add(self)
         try:
-            claim = wire.claim_to_json(claim_for_subprocess(self._held))
-            self._process.say({"claim": claim, "arrived_s": self._held.arrived_s})
-            self._held.on_end_by(self._tell_end)
-            self._held.on_cancel(self._cancel)
-            while self._outcome is None and (message := await self._process.hear()) is not None:
-                self._take(message)
+            self._say({"claim": claim, "arrived_s": self.held.arrived_s})
+            self.held.on_end_by(self._tell_end)
+            self.held.on_cancel(self._cancel)
+            return await self._ending
+        except asyncio.CancelledError:
+            self._give_up()
+            raise
         finally:
             news.cancel()
             self._lending.close()
@@ -109,39 +135,33 @@ class _Apart:
                 asked.cancel()
             if self._killing is not None:
                 self._killing.cancel()
-        if self._outcome is not None:
-            self._process.busy = False
-            return self._outcome
-        code = await self._process.end()
-        return Stopped() if self._held.cancelled.is_set() else Failed(self._how_it_died(code))
 
-    def _how_it_died(self, code: int) -> str:
-        how = f"the handler's process {how_it_ended(code)}"
-        if code >= 0:
-            how += " before the handler returned"
-        lost = self._held.claim.lost_leases
-        if not lost:
-            return how
-        workers = "worker was" if lost == 1 else "workers were"
-        return (
-            f"{how}; it ran in a separate process because {lost} {workers} lost while running "
-            "this task"
-        )
+    def crashed(self, how: str, group_size: int) -> None:
+        """Handle the end of the process."""
+        if not self._ending.done():
+            is_cancelled = self.held.cancelled.is_set()
+            self._ending.set_result(Stopped() if is_cancelled else _Crash(how, group_size))
 
-    def _take(self, message: dict[str, Any]) -> None:
+    def take(self, message: dict[str, Any]) -> None:
+        """Handle a message from the process."""
+        if self._ending.done():
+            return
         if "outcome" in message:
-            self._outcome = wire.outcome_from_json(message["outcome"])
+            self._ending.set_result(wire.outcome_from_json(message["outcome"]))
+            self._process.remove(self)
         elif "charges" in message:
-            self._held.spending.adopt(Charges(**message["charges"]))
-            self._services.leases.reported(self._held)
+            self.held.spending.adopt(Charges(**message["charges"]))
+            self._services.leases.reported(self.held)
         elif message.get("lend"):
-            self._lending.enter_context(self._services.lend_slot(self._held, process=True))
+            self.is_waiting, is_alone = True, self._process.load == 1
+            self._lending.enter_context(self._services.lend_slot(self.held, process=is_alone))
         elif "lend" in message:
+            self.is_waiting = False
             self._lending.close()
         elif "report" in message:
             checkpoint, progress = message["report"]
-            self._held.report(checkpoint=wire.bytes_from_json(checkpoint), progress=progress)
-            self._services.leases.reported(self._held)
+            self.held.report(checkpoint=wire.bytes_from_json(checkpoint), progress=progress)
+            self._services.leases.reported(self.held)
         else:
             asked = asyncio.ensure_future(self._answer(message["ask"], message["what"]))
             self._asked.add(asked)
@@ -149,13 +169,13 @@ class _Apart:
 
     async def _answer(self, number: int, what: list[Any]) -> None:
         try:
-            self._process.say({"answer": number, "value": await self._do(*what)})
+            self._say({"answer": number, "value": await self._do(*what)})
         except CoordError as error:
-            self._process.say({"answer": number, "error": wire.error_to_json(error)})
+            self._say({"answer": number, "error": wire.error_to_json(error)})
 
     def _do(self, what: str, *arguments: Any) -> Awaitable[Any]:
         acts: dict[str, Callable[..., Awaitable[Any]]] = {
-            "confirm": lambda: self._services.leases.confirm(self._held),
+            "confirm": lambda: self._services.leases.confirm(self.held),
             "get": self._get,
             "compare_and_set": self._compare_and_set,
             "delete": self._services.kv.delete,
@@ -180,11 +200,11 @@ class _Apart:
 
     async def _write(self, items: list[dict[str, Any]]) -> list[Any]:
         writes = [wire.write_from_json(one) for one in items]
-        results = await self._services.journal.write(self._held.claim, writes)
+        results = await self._services.journal.write(self.held.claim, writes)
         return [wire.written_to_json(one) for one in results]
 
     async def _read(self, after: int, limit: int, omit: bool) -> list[dict[str, Any] | None]:
-        journal, claim = self._services.journal, self._held.claim
+        journal, claim = self._services.journal, self.held.claim
         page = await journal.read(
             claim.task_id,
             fencing_token=claim.fencing_token,
@@ -196,53 +216,59 @@ class _Apart:
 
     async def _take_limit(self, name: str, cost: int, use: int, wait_ms: int) -> bool:
         limits = self._services.limits
-        return await limits.take(self._held.claim, name, cost, use=use, wait_ms=wait_ms)
+        return await limits.take(self.held.claim, name, cost, use=use, wait_ms=wait_ms)
 
     async def _give_limit_back(
         self, name: str, use: int, succeeded: bool | None, charge: int | None
     ) -> None:
         limits = self._services.limits
-        await limits.give_back(self._held.claim, name, use=use, succeeded=succeeded, charge=charge)
+        await limits.give_back(self.held.claim, name, use=use, succeeded=succeeded, charge=charge)
 
     async def _suspend(self, *request: Any) -> dict[str, Any] | None:
-        entry = await suspend(self._held, self._services.waits, Suspension(*request))
+        entry = await suspend(self.held, self._services.waits, Suspension(*request))
         return wire.entry_to_json(entry)
 
     async def _results(self, workflow_id: str, node: str, first: int, limit: int) -> list[Any]:
-        flows, claim = self._services.flows, self._held.claim
+        flows, claim = self._services.flows, self.held.claim
         return wire.results_to_json(
             await flows.results(workflow_id, node, first=first, limit=limit, task=claim)
         )
 
     async def _credential(self, roles: list[str]) -> str:
-        return (await self._services.auth.create_task_token(self._held.claim, roles=roles)).text
+        return (await self._services.auth.create_task_token(self.held.claim, roles=roles)).text
 
     async def _emit(self, chunks: list[tuple[int, str, int]]) -> None:
         for number, data, form in chunks:
             chunk = Encoded(wire.bytes_from_json(data) or b"", form)
-            self._services.output.emit(self._held.claim, chunk, number=number)
+            self._services.output.emit(self.held.claim, chunk, number=number)
 
     async def _tell_news(self) -> None:
         """Tell the process what its context shows of the worker: the lease, and whether the worker
         drains."""
-        period_s = self._held.claim.lease_ttl_ms / 1_000 / _NEWS_PER_LEASE
+        period_s = self.held.claim.lease_ttl_ms / 1_000 / _NEWS_PER_LEASE
         told: dict[str, Any] = {}
         while True:
-            news = {"lease_start": self._held.lease_start, "draining": self._services.draining()}
+            news = {"lease_start": self.held.lease_start, "draining": self._services.draining()}
             if news != told:
                 told = news
-                self._process.say(news)
-                self._process.leases.send(self._held)
+                self._say(news)
+                self._process.renewed(self.held)
             await asyncio.sleep(period_s)
 
     def _tell_end(self) -> None:
-        if self._process.busy:
-            self._process.say({"ends_at": self._held.ends_at, "why": self._held.ends_why})
+        self._say({"ends_at": self.held.ends_at, "why": self.held.ends_why})
 
     def _cancel(self) -> None:
-        if not self._process.busy:
+        if self._ending.done():
             return
-        news = {"cancel": self._held.cancel_reason, "detail": self._held.cancel_detail}
-        self._process.say(news)
+        news = {"cancel": self.held.cancel_reason, "detail": self.held.cancel_detail}
+        self._say(news)
         loop = asyncio.get_running_loop()
-        self._killing = loop.call_later(self._kill_after_s, self._process.kill)
+        self._killing = loop.call_later(self._kill_after_s, self._give_up)
+
+    def _give_up(self) -> None:
+        self.is_stuck = True
+        self._process.kill_if_stuck()
+
+    def _say(self, message: dict[str, Any]) -> None:
+        self._process.say(self.held, message)

@@ -1,7 +1,7 @@
 """The lease keeper: a separate process that renews a worker's leases and session, so that
 neither depends on the interpreter that the handlers share.
 
-    python -m agentnode.worker.lease_keeper FD PARENT_PID ENDPOINTS
+    python -m agentnode.worker.lease_keeper FD GROUPS_FD PARENT_PID ENDPOINTS
 
 Standard input brings the credentials of the worker. FD is a socket to it. Each message on it is a
 line of JSON. The worker says which tasks it holds (`hold`, `drop`), and which session it has. A
@@ -10,14 +10,16 @@ renewed, from when they count, and which ones were refused.
 
 The keeper renews nothing for a worker that is gone or suspended. It also stops when the event loop
 of the worker has been silent for so long that the worker will hardly finish its tasks: other
-workers should get them then. It ends with the worker.
+workers should get them then.
+
+When the worker dies, the keeper waits for the processes that it left behind (GROUPS_FD lists them),
+and closes its session. Other workers then get its tasks without waiting for the leases to expire.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import os
 import signal
 import socket
@@ -29,7 +31,11 @@ from typing import Any, Final
 
 from agentnode.base import identity
 from agentnode.base.ports import CoordError, HeartbeatItem
-from coord.client import Client, SessionExpiredError
+from agentnode.base.process_groups import read_groups
+from agentnode.runners.process_client import SILENT_LEASES, SILENT_S
+from agentnode.worker.keeper_link import Link, Standing
+from agentnode.worker.orphans import adopted_from, status_of, wait_for_orphans
+from coord.client import Client, SessionExpiredError, TaskHandle
 
 Key = tuple[str, int]
 
@@ -39,10 +45,8 @@ _MIN_TIMEOUT_MS: Final = 250
 _RETRY_S: Final = 0.1
 _FIRST_CONTACT_MS: Final = 2_000
 _MAX_ITEMS: Final = 1_000
-# The longest time that the event loop of a worker may be silent: so many leases, and at least so
-# long.
-SILENT_LEASES: Final = 2
-SILENT_S: Final = 30.0
+_EXIT_S: Final = 1.0
+_RELEASE_MS: Final = 5_000
 
 
 @dataclass(slots=True)
@@ -51,14 +55,16 @@ class Lease:
 
     ttl_s: float
     due_s: float  # the next renewal
+    standing: Standing
 
 
 class Keeper:
     """The tasks that one worker holds, and the renewal of their leases."""
 
-    def __init__(self, client: Client, link: asyncio.StreamWriter, parent_pid: int) -> None:
+    def __init__(self, client: Client, link: socket.socket, parent_pid: int) -> None:
         self._client = client
-        self._link = link
+        self._link = Link(link, self.take)
+        self._family = (0, 0)  # the worker's process group and parent
         self._parent_pid = parent_pid
         self._leases: dict[Key, Lease] = {}
         self._session_id = 0
@@ -71,10 +77,11 @@ class Keeper:
         self._heard_s = time.monotonic()
         for task_id, token in message.get("drop", ()):
             self._leases.pop((task_id, token), None)
-        for task_id, token, ttl_ms, since_s in message.get("hold", ()):
+        for task_id, token, ttl_ms, since_s, standing in message.get("hold", ()):
             ttl_s = ttl_ms / 1_000
-            self._leases[task_id, token] = Lease(ttl_s, since_s + ttl_s / 4)
+            self._leases[task_id, token] = Lease(ttl_s, since_s + ttl_s / 4, Standing(standing))
             self._news.set()
+        self._family = message.get("family", self._family)
         if "session" in message:
             self._session_id, ttl_ms = message["session"]
             self._session_period_s = ttl_ms / 4_000
@@ -83,7 +90,7 @@ class Keeper:
         """Find the cluster, and tell the worker that its leases are kept from now on."""
         with contextlib.suppress(CoordError):
             await self._client.cluster.status(timeout_ms=_FIRST_CONTACT_MS)
-        self._say({"renewed": [], "at": 0.0, "refused": []})
+        self._link.send({"renewed": [], "at": 0.0, "refused": []})
 
     async def keep_leases(self) -> None:
         """Renew leases when they are due, until cancelled."""
@@ -112,6 +119,46 @@ class Keeper:
             except CoordError:
                 continue
 
+    async def worker_died(self) -> bool:
+        """Wait until the worker is gone. Return False if its process has only closed the socket."""
+        while self._has_parent() and not self._link.closed.is_set():
+            # A child that a handler has forked may keep the socket open.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_PARENT_CHECK_S):
+                    await self._link.closed.wait()
+        until_s = time.monotonic() + _EXIT_S
+        while self._has_parent() and time.monotonic() < until_s:  # noqa: ASYNC110 - has no event
+            await asyncio.sleep(_LEAST_PERIOD_S)
+        return not self._has_parent()
+
+    async def release_tasks(self, groups_fd: int) -> None:
+        """Close the dead worker's session once nothing of it runs. If that is uncertain or fails,
+        the leases expire as usual."""
+        self._link.read()
+        groups = read_groups(groups_fd)
+        if not self._session_id or 0 in groups:
+            return
+        with contextlib.suppress(CoordError, TimeoutError):
+            async with asyncio.timeout(4 * self._session_period_s):  # until the session expires
+                await wait_for_orphans(groups, adopted_from(self._parent_pid, *self._family))
+            await self._spare_bystanders()
+            await self._client.sessions.close(self._session_id, timeout_ms=_RELEASE_MS)
+
+    async def _spare_bystanders(self) -> None:
+        """Keep a task's second crash from killing isolated tasks that allow fewer losses."""
+        if all(one.standing is not Standing.LOST_ONCE for one in self._leases.values()):
+            return
+        why = "its worker died while it ran in isolation"
+        releases = [
+            self._client.tasks.release(TaskHandle(*key), reason=why, timeout_ms=_RELEASE_MS)
+            for key, one in self._leases.items()
+            if one.standing is Standing.LAST_CHANCE
+        ]
+        await asyncio.gather(*releases, return_exceptions=True)
+
+    def _has_parent(self) -> bool:
+        return os.getppid() == self._parent_pid
+
     async def _until_due(self) -> None:
         now_s = time.monotonic()
         wait_s = min((lease.due_s for lease in self._leases.values()), default=now_s + 60) - now_s
@@ -125,7 +172,7 @@ class Keeper:
         patience_s = max(SILENT_S, SILENT_LEASES * longest_s)
         if time.monotonic() - self._heard_s > patience_s:
             return False
-        return os.getppid() == self._parent_pid and not _is_suspended(self._parent_pid)
+        return self._has_parent() and not _is_suspended(self._parent_pid)
 
     async def _renew(self, keys: list[Key]) -> None:
         items = [HeartbeatItem(task_id, token) for task_id, token in keys]
@@ -146,7 +193,7 @@ class Keeper:
             elif lease is not None:
                 lease.due_s = sent_s + lease.ttl_s / 4
                 renewed.append(key)
-        self._say({"renewed": renewed, "at": sent_s, "refused": refused})
+        self._link.send({"renewed": renewed, "at": sent_s, "refused": refused})
 
     def _postpone(self, keys: Iterable[Key]) -> None:
         again_s = time.monotonic() + _RETRY_S
@@ -154,51 +201,22 @@ class Keeper:
             if key in self._leases:
                 self._leases[key].due_s = again_s
 
-    def _say(self, message: dict[str, Any]) -> None:
-        if not self._link.is_closing():
-            self._link.write(json.dumps(message).encode() + b"\n")
-
 
 def _is_suspended(pid: int) -> bool:
     """Return whether the process stands still or has ended, on systems that tell it."""
-    try:
-        with open(f"/proc/{pid}/stat", "rb") as stat:
-            return stat.read().rpartition(b")")[2].split()[0] in {b"T", b"t", b"Z", b"X"}
-    except OSError:
-        return False
+    status = status_of(pid)
+    return status is not None and status.state in {b"T", b"t", b"Z", b"X"}
 
 
-async def _listen(keeper: Keeper, reader: asyncio.StreamReader) -> None:
-    """Handle messages until the worker is gone."""
-    with contextlib.suppress(OSError):
-        await keeper.begin()
-        while line := await reader.readline():
-            keeper.take(json.loads(line))
-
-
-async def _outlive_nobody(parent_pid: int) -> None:
-    """End the process if its parent is gone: a child that a handler forked off may hold the socket
-    open."""
-    while os.getppid() == parent_pid:  # noqa: ASYNC110 - nothing reports a change of parent
-        await asyncio.sleep(_PARENT_CHECK_S)
-
-
-async def keep(fd: int, parent_pid: int, endpoints: str) -> None:
+async def keep(fd: int, groups_fd: int, parent_pid: int, endpoints: str) -> None:
     """Serve one worker until it ends."""
-    link = socket.socket(fileno=fd)
-    reader, writer = await asyncio.open_connection(sock=link, limit=16 * 1024 * 1024)
     async with Client(endpoints, name=f"keeper of {parent_pid}", use_session=False) as client:
-        keeper = Keeper(client, writer, parent_pid)
-        tasks = [
-            asyncio.ensure_future(work)
-            for work in (
-                _listen(keeper, reader),
-                _outlive_nobody(parent_pid),
-                keeper.keep_leases(),
-                keeper.keep_session(),
-            )
-        ]
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        keeper = Keeper(client, socket.socket(fileno=fd), parent_pid)
+        died = asyncio.create_task(keeper.worker_died())
+        renewing = asyncio.gather(keeper.begin(), keeper.keep_leases(), keeper.keep_session())
+        await asyncio.wait([died, renewing], return_when=asyncio.FIRST_COMPLETED)
+        if died.done() and died.result():
+            await keeper.release_tasks(groups_fd)
     # End at once: nobody waits for anything, and a renewal that is under way must not delay the
     # end.
     os._exit(0)
@@ -207,9 +225,9 @@ async def keep(fd: int, parent_pid: int, endpoints: str) -> None:
 def main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # they are for the worker; this process ends with it
-    fd, parent_pid, endpoints = sys.argv[1:]
+    fd, groups_fd, parent_pid, endpoints = sys.argv[1:]
     identity.receive()
-    asyncio.run(keep(int(fd), int(parent_pid), endpoints))
+    asyncio.run(keep(int(fd), int(groups_fd), int(parent_pid), endpoints))
 
 
 if __name__ == "__main__":

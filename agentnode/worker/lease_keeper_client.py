@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import os
 import signal
 import socket
@@ -22,11 +21,13 @@ import structlog
 
 from agentnode.base import identity
 from agentnode.base.held import HeldTask
+from agentnode.base.process_groups import own_groups
+from agentnode.runners.quarantine import is_suspect
+from agentnode.worker.keeper_link import Link, Standing
 
 _ALIVE_PERIOD_S: Final = 1.0
 _RESTART_S: Final = 1.0
 _CATCH_UP_S: Final = 1.0
-_MAX_READ: Final = 256 * 1024
 
 
 class Listener(Protocol):
@@ -54,8 +55,7 @@ class KeeperProcess:
         self._listener: Listener | None = None
         self._loop: tuple[asyncio.AbstractEventLoop, int] | None = None  # and its thread
         self._held: dict[tuple[str, int], HeldTask] = {}
-        self._link: socket.socket | None = None
-        self._rest = b""
+        self._link: Link | None = None
         self._ready = False
         self._hold: dict[tuple[str, int], HeldTask] = {}  # not told yet
         self._drop: list[tuple[str, int]] = []
@@ -88,19 +88,8 @@ class KeeperProcess:
     def hear(self) -> None:
         """Read what the keeper has said so far. This is done before a lease is believed to be
         over."""
-        while self._link is not None:
-            try:
-                data = self._link.recv(_MAX_READ)
-            except (BlockingIOError, InterruptedError):
-                return
-            except OSError:
-                data = b""
-            if not data:
-                self._hang_up()
-                return
-            *lines, self._rest = (self._rest + data).split(b"\n")
-            for line in lines:
-                self._take(json.loads(line))
+        if self._link is not None:
+            self._link.read()
 
     def catch_up(self) -> None:
         """Do the same as `hear` from any thread. Other threads wait briefly for the event loop."""
@@ -117,42 +106,33 @@ class KeeperProcess:
             heard.wait(_CATCH_UP_S)
 
     async def _run_once(self) -> None:
-        loop = asyncio.get_running_loop()
         ours, theirs = socket.socketpair()
-        ours.setblocking(False)
-        with theirs:
-            process = await asyncio.create_subprocess_exec(
-                *self._command,
-                *(str(theirs.fileno()), str(os.getpid()), self._endpoints),
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.DEVNULL,
-                pass_fds=(theirs.fileno(),),
-                start_new_session=True,
-            )
-        identity.hand_over(process)
-        self._link, self._rest, self._ready = ours, b"", False
-        self._hold, self._drop = dict(self._held), []
-        loop.add_reader(ours, self.hear)
-        alive = asyncio.ensure_future(self._say_alive())
-        try:
-            await process.wait()
-        finally:
-            alive.cancel()
-            self._hang_up()
-            ours.close()
-            with contextlib.suppress(ProcessLookupError):
-                process.send_signal(signal.SIGKILL)
+        link = self._link = Link(ours, self._take, self._flush)
+        self._hold, self._drop, self._ready = dict(self._held), [], False
+        with contextlib.ExitStack() as stack:
+            stack.callback(link.close)
+            stack.callback(asyncio.ensure_future(self._say_alive(link)).cancel)
+            with theirs:
+                fds = theirs.fileno(), own_groups().fd
+                process = await asyncio.create_subprocess_exec(
+                    *self._command,
+                    *(*map(str, fds), str(os.getpid()), self._endpoints),
+                    stdin=asyncio.subprocess.PIPE,
+                    stdout=asyncio.subprocess.DEVNULL,
+                    pass_fds=fds,
+                    start_new_session=True,
+                )
+            identity.hand_over(process)
+            try:
+                await process.wait()
+            finally:
+                with contextlib.suppress(ProcessLookupError):
+                    process.send_signal(signal.SIGKILL)
 
-    def _hang_up(self) -> None:
-        link, self._link = self._link, None
-        if link is not None:
-            asyncio.get_running_loop().remove_reader(link)
-            with contextlib.suppress(OSError):
-                link.shutdown(socket.SHUT_RDWR)
-
-    async def _say_alive(self) -> None:
+    async def _say_alive(self, link: Link) -> None:
         while True:
-            self._flush()
+            if not link.has_backlog:
+                link.send({"session": self._session(), "family": (os.getpgrp(), os.getppid())})
             await asyncio.sleep(_ALIVE_PERIOD_S)
 
     def _flush_soon(self) -> None:
@@ -163,24 +143,18 @@ class KeeperProcess:
 
     def _flush(self) -> None:
         self._flushing = False
-        if self._link is None:
-            return
+        if self._link is None or self._link.has_backlog:
+            return  # the changes accumulate until the keeper reads again
         message: dict[str, Any] = {"session": self._session()}
         if self._hold:
             message["hold"] = [
-                (*key, held.claim.lease_ttl_ms, held.lease_start)
+                (*key, held.claim.lease_ttl_ms, held.lease_start, _standing(held))
                 for key, held in self._hold.items()
             ]
         if self._drop:
             message["drop"] = self._drop
         self._hold, self._drop = {}, []
-        data = json.dumps(message, separators=(",", ":")).encode() + b"\n"
-        try:
-            sent = self._link.send(data)
-        except OSError:
-            sent = 0
-        if sent < len(data):
-            self._hang_up()  # it does not read, or it is gone: another one is started
+        self._link.send(message)
 
     def _take(self, message: dict[str, Any]) -> None:
         assert self._listener is not None
@@ -191,3 +165,11 @@ class KeeperProcess:
         self._listener.renewed(renewed, message["at"])
         for task_id, token, reason in message["refused"]:
             self._listener.lost(task_id, token, reason)
+
+
+def _standing(held: HeldTask) -> Standing:
+    claim = held.claim
+    if not is_suspect(claim):
+        return Standing.LOST_ONCE if claim.lost_leases else Standing.ORDINARY
+    is_last = claim.lost_leases + 1 == claim.max_lost_leases
+    return Standing.LAST_CHANCE if is_last else Standing.ORDINARY

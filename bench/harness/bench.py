@@ -51,6 +51,7 @@ class Timing:
     agent_default_s: float = 20.0  # agent runs with default settings
     agent_steady_s: float = 30.0  # agent runs with a retention of a tenth of this time
     suspended: int = 1_000  # tasks that wait with a large journal
+    lost_runs: int = 1_000  # active on a worker that is killed
     blob_bytes: int = 1 << 30
     task_rate: float = 1_157.0  # 100 million tasks a day
 

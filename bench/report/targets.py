@@ -39,6 +39,7 @@ from bench.scenarios import (
     history,
     limits,
     load,
+    lost_worker,
     metrics,
     steps,
     streams,
@@ -373,6 +374,15 @@ CLAIMS: tuple[Claim, ...] = (
     *[
         _ratio(0, Headline(f"LangGraph steps, {row}", langgraph.NAME, row), "postgres", 1)
         for row in (langgraph.ALONE, langgraph.SMALL, langgraph.LARGE)
+    ],
+    *[
+        _value(0, f"{row}: {what}", (lost_worker.NAME, row, figure), bound, unit)
+        for row in lost_worker.rows(1_000)
+        for what, figure, bound, unit in (
+            ("first resumed", "first_s", 1, "s"),
+            ("all resumed", "last_s", 5, "s"),
+            ("spare's memory, times the usual", "of_usual", 1.5, "x"),
+        )
     ],
     _ratio(0, CHAINS, "dbos", 3),
     _ratio(0, CHAINS, "celery", 3),

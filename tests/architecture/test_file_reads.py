@@ -12,7 +12,7 @@ from tests.architecture.test_import_arrows import module_name, modules_in
 # Modules, or whole packages, that read something other than a user's file.
 EXEMPT = {
     "agentnode.base.identity": "a pipe from the parent process",
-    "agentnode.worker.lease_keeper": "/proc",
+    "agentnode.worker.orphans": "/proc",
     "chaos.about": "/proc",
     "chaos.histories.lateness": "/proc",
     "chaos.nemeses.disks": "a node's logs and WAL",

@@ -51,12 +51,14 @@ async def durable(words: list[str], ctx: AsyncTaskContext) -> None:
 async def test_half_an_answer_of_a_dead_worker_is_reset_and_comes_again_whole(
     tmp_path: Path,
 ) -> None:
-    """The second attempt runs in a process of its own, because a worker was lost with the task."""
+    """The second attempt runs in a separate process, because the task may lose no more leases."""
     (tmp_path / "handlers.py").write_text(HANDLERS)
     words = [f"word {number} " for number in range(3_000)]
     queue = f"q-{uuid.uuid4().hex[:8]}"
     async with local_node() as node, Client(node.address) as client:
-        task = await client.tasks.submit(queue, json.dumps(words).encode(), type="write")
+        task = await client.tasks.submit(
+            queue, json.dumps(words).encode(), type="write", max_lost_leases=2
+        )
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
         events: list[OutputEvent] = []
         async with agent(tmp_path, *run, "--lease-ttl-ms", "1000") as first:

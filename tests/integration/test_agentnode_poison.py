@@ -25,8 +25,10 @@ registry = Registry()
 
 
 @registry.task()
-def poison(folder: str) -> None:
-    """Kills its process once its neighbours run in it."""
+def poison(folder: str, ctx: TaskContext) -> None:
+    """Kills its process once its neighbours run in it, and again after they have finished."""
+    while ctx.attempt > 1 and not Path(folder, "finished").exists():
+        time.sleep(0.01)
     while len(list(Path(folder).glob("neighbour-*"))) < NEIGHBOURS:
         time.sleep(0.01)
     os.kill(os.getpid(), signal.SIGKILL)
@@ -67,14 +69,18 @@ async def vanish(folder: str, ctx: AsyncTaskContext) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.long)])
-async def test_a_poison_task_dies_alone(tmp_path: Path, count: int) -> None:
+async def test_tasks_are_isolated_before_their_last_allowed_loss(
+    tmp_path: Path, count: int
+) -> None:
     (tmp_path / "handlers.py").write_text(f"{HANDLERS}\nNEIGHBOURS = {count}\n")
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()
     async with local_node() as node, Client(node.address) as client:
         await client.limits.set("effects", slots=2)
         kinds = ["poison"] + ["neighbour"] * count
         specs = [
-            TaskSpec(queue, payload, type=kind, max_attempts=2, backoff_initial_ms=1)
+            TaskSpec(
+                queue, payload, type=kind, max_attempts=2, backoff_initial_ms=1, max_lost_leases=2
+            )
             for kind in kinds
         ]
         tasks = await client.tasks.submit_many(specs)
@@ -84,6 +90,8 @@ async def test_a_poison_task_dies_alone(tmp_path: Path, count: int) -> None:
             assert await first.wait(60) == -signal.SIGKILL
         async with agent(tmp_path, *run, *options, "15000") as second:
             ids = [task.task_id for task in tasks]
+            await client.tasks.wait(ids[1:], timeout_ms=90_000)
+            (tmp_path / "finished").touch()
             poison, *neighbours = await client.tasks.wait(ids, timeout_ms=90_000)
             assert second.process.poll() is None, "nobody took the second worker along"
         told = await client.tasks.explain(poison.task_id)
@@ -96,7 +104,7 @@ async def test_a_poison_task_dies_alone(tmp_path: Path, count: int) -> None:
         assert result["once"] == task.attempt
         assert (result["steps"], result["left"]) == ([1, 1], [task.attempt - 1, 2])
         assert task.lost_leases == 1
-    assert len({json.loads(task.result)["pid"] for task in neighbours}) == count, "each apart"
+    assert second.pid not in {json.loads(task.result)["pid"] for task in neighbours}
     assert (poison.state, poison.lost_leases, poison.attempt) == (TaskState.DEAD, 1, 3)
     assert "ran out of memory; it ran in a separate process" in poison.last_error
     assert "was killed by signal 9" in told.summary
@@ -107,7 +115,7 @@ async def test_a_task_that_is_run_apart_can_be_cancelled(tmp_path: Path) -> None
     (tmp_path / "handlers.py").write_text(HANDLERS)
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()
     async with local_node() as node, Client(node.address) as client:
-        task = await client.tasks.submit(queue, payload, type="vanish")
+        task = await client.tasks.submit(queue, payload, type="vanish", max_lost_leases=2)
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
         options = ["--lease-ttl-ms", "1000"]
         async with agent(tmp_path, *run, *options) as first:

@@ -1,0 +1,80 @@
+"""The processes that outlive a worker. Its keeper waits for them before it releases the tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from agentnode.base.process_groups import Kind
+
+_POLL_S: Final = 0.1
+
+
+class Status(NamedTuple):
+    """A process, as /proc describes it."""
+
+    state: bytes
+    parent: int
+    group: int
+    started: int  # in clock ticks since boot
+
+
+def status_of(pid: int) -> Status | None:
+    """Return None if the process does not exist, or if this system has no /proc."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as stat:
+            fields = stat.read().rpartition(b")")[2].split()
+        return Status(fields[0], int(fields[1]), int(fields[2]), int(fields[19]))
+    except (OSError, IndexError):
+        return None
+
+
+def adopted_from(worker: int, group: int, parent: int) -> set[int]:
+    """Return the subprocesses that handlers started from a dead worker, which had this process
+    group and parent. They are in that group, and were adopted together with the calling keeper."""
+    own = status_of(os.getpid())
+    if own is None or (own.parent == parent and group != worker):
+        return set()  # they cannot be distinguished from the worker's siblings
+    return {
+        pid
+        for pid, one in _running().items()
+        if (one.parent, one.group) == (own.parent, group)
+        and (one.started, pid) > (own.started, os.getpid())
+    }
+
+
+async def wait_for_orphans(groups: Mapping[int, Kind], pids: set[int]) -> None:
+    """Return once these process groups and processes have ended."""
+    for leader, kind in groups.items():
+        if kind is Kind.HANDLERS:  # it exits by itself, unless a handler blocks its event loop
+            with contextlib.suppress(OSError):
+                os.kill(leader, signal.SIGKILL)
+    left = set(groups)
+    while True:
+        if running := _running():
+            left &= {one.group for one in running.values()}
+            pids = pids & running.keys()
+        else:
+            left = set(filter(_exists, left))
+        if not left and not pids:
+            return
+        await asyncio.sleep(_POLL_S)
+
+
+def _running() -> dict[int, Status]:
+    """Return all processes except zombies, which a container may never reap."""
+    names = os.listdir("/proc") if os.path.isdir("/proc/self") else []
+    found = {int(name): status_of(int(name)) for name in names if name.isdecimal()}
+    return {pid: one for pid, one in found.items() if one and one.state not in {b"Z", b"X"}}
+
+
+def _exists(group: int) -> bool:
+    try:
+        os.killpg(group, 0)
+    except OSError as error:
+        return not isinstance(error, ProcessLookupError)
+    return True

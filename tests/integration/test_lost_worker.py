@@ -1,0 +1,194 @@
+"""A worker dies: its tasks are released promptly, and only a task that keeps crashing is blamed."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import signal
+import sys
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import psutil
+import pytest
+
+from agentnode.runners.quarantine import POOL_SIZE
+from coord.client import Client, TaskSpec, TaskState
+from tests.support.agent_processes import agent
+from tests.support.rpc import local_node
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
+
+# It outlives its worker by a second, during which the task must stay claimed.
+COMMAND = """
+import os, pathlib, sys, time
+sys.stdin.read()
+parent = os.getppid()
+pathlib.Path("started-command").touch()
+while os.getppid() == parent:
+    time.sleep(0.01)
+time.sleep(1)
+pathlib.Path("ended").touch()
+"""
+
+HANDLERS = """
+import asyncio, os, signal, subprocess, sys, time
+from pathlib import Path
+from agentnode import Agent, Context
+
+agent = Agent()
+
+def pay(task_id):
+    with open("payments", "a") as payments:
+        print(task_id, file=payments)
+
+@agent.task()
+async def resume(ctx: Context) -> int:
+    await ctx.step(pay, ctx.task_id)
+    Path(f"started-{ctx.task_id}").touch()
+    if ctx.attempt == 1:
+        await asyncio.Event().wait()
+    return os.getpid()
+
+@agent.task()
+async def neighbour(seconds: float) -> None:
+    await asyncio.sleep(seconds)
+
+@agent.task()
+async def poison(seconds: float) -> None:
+    await asyncio.sleep(seconds)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+@agent.task()
+async def hang() -> None:
+    time.sleep(600)
+
+@agent.task(process=True)
+async def blocked() -> None:
+    Path(f"started-{os.getpid()}").touch()
+    time.sleep(600)
+
+@agent.task()
+def shell_out() -> None:
+    subprocess.run([sys.executable, "command.py"])
+
+@agent.task()
+def crash_in_effect(ctx) -> None:
+    ctx.effect("pay", lambda: (pay(ctx.task_id), os._exit(1)))
+"""
+READY = "leases are renewed by a separate process"
+
+
+@pytest.fixture
+async def client(tmp_path: Path) -> AsyncIterator[Client]:
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    (tmp_path / "command.py").write_text(COMMAND)
+    async with local_node() as node, Client(node.address) as opened:
+        yield opened
+
+
+def worker(folder: Path, client: Client, *, command: bool = False, lease_ms: int = 3_600_000):
+    """Start a worker. By default, its leases outlast the test, so only a keeper can end them."""
+    options = ["--endpoints", client.endpoints[0], "--queues", "default", "--slots", "1000"]
+    options += ["--lease-ttl-ms", str(lease_ms), "--drain-timeout-ms", "0"]
+    if command:
+        return agent(folder, "exec", *options, "--", sys.executable, "command.py")
+    return agent(folder, "run", "handlers.py", *options)
+
+
+async def submit(client: Client, kind: str, count=1, seconds=None, **options) -> list[str]:
+    payload = json.dumps({} if seconds is None else seconds).encode()
+    specs = [TaskSpec("default", payload, type=kind, **options)] * count
+    return [task.task_id for task in await client.tasks.submit_many(specs)]
+
+
+async def lose_once(client: Client, count: int) -> None:
+    """Make the ready tasks lose a lease."""
+    async with Client(client.endpoints) as other:
+        assert len(await other.tasks.claim(["default"], max_tasks=count)) == count
+
+
+def started(folder: Path) -> list[Path]:
+    return list(folder.glob("started-*"))
+
+
+async def test_tasks_that_were_lost_together_resume_in_the_spare_itself(client, tmp_path) -> None:
+    ids = await submit(client, "resume", 50)
+    async with worker(tmp_path, client) as first:
+        await eventually(lambda: len(started(tmp_path)) == len(ids), 60)
+        first.signal(signal.SIGKILL)
+    async with worker(tmp_path, client) as spare:
+        tasks = await client.tasks.wait(ids, timeout_ms=60_000)
+    assert {(json.loads(task.result), task.lost_leases) for task in tasks} == {(spare.pid, 1)}
+    assert sorted((tmp_path / "payments").read_text().split()) == sorted(ids)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+@pytest.mark.parametrize("kind", ["command", "shell_out", "blocked"])
+async def test_a_task_is_released_only_after_its_processes_end(client, tmp_path, kind) -> None:
+    async with worker(tmp_path, client, command=kind == "command") as first:
+        await eventually(lambda: READY in first.log, 60)
+        ids = await submit(client, kind, max_lost_leases=1)
+        await eventually(lambda: started(tmp_path), 60)
+        first.signal(signal.SIGKILL)
+        (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
+    assert task.lost_leases == 1
+    if kind == "blocked":
+        alive = [
+            one.pid for one in psutil.process_iter(["status"]) if one.info["status"] != "zombie"
+        ]
+        assert int(started(tmp_path)[0].name.split("-")[1]) not in alive
+    else:
+        assert (tmp_path / "ended").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("count", "poisons", "seconds"),
+    [
+        (6, 1, 2),
+        pytest.param(500, 1, 5, marks=pytest.mark.long),
+        pytest.param(200, 5, 5, marks=pytest.mark.long),
+    ],
+)
+async def test_only_poison_tasks_end_dead(client, tmp_path, count, poisons, seconds) -> None:
+    good = await submit(client, "neighbour", count, seconds, max_attempts=1)
+    good += await submit(client, "neighbour", 2, seconds, max_attempts=1, max_lost_leases=2)
+    bad = await submit(client, "poison", poisons, 1, max_attempts=1)
+    for _ in range(2):
+        async with worker(tmp_path, client) as victim:
+            assert await victim.wait(60) == -signal.SIGKILL
+    async with worker(tmp_path, client) as survivor:
+        waiting = asyncio.create_task(client.tasks.wait(good + bad, timeout_ms=300_000))
+        while not waiting.done():
+            assert len(psutil.Process(survivor.pid).children()) <= POOL_SIZE + 1  # the keeper
+            await asyncio.wait([waiting], timeout=0.2)
+    tasks = waiting.result()
+    assert {task.state for task in tasks[: len(good)]} == {TaskState.COMPLETED}
+    for task in tasks[len(good) :]:
+        assert (task.state, task.lost_leases) == (TaskState.DEAD, 2)
+        assert "was killed by signal 9" in task.last_error
+
+
+@pytest.mark.long
+async def test_a_suspect_that_blocks_its_process_does_not_hold_up_others(client, tmp_path) -> None:
+    good = await submit(client, "neighbour", 2, 2, max_attempts=1, max_lost_leases=2)
+    await submit(client, "hang", max_lost_leases=2)
+    await lose_once(client, 3)
+    async with worker(tmp_path, client, lease_ms=15_000) as spare:
+        tasks = await client.tasks.wait(good, timeout_ms=120_000)
+    assert {task.state for task in tasks} == {TaskState.COMPLETED}
+    assert "its event loop was blocked" in spare.log
+
+
+@pytest.mark.long
+async def test_the_crash_of_a_shared_process_repeats_no_effect(client, tmp_path) -> None:
+    await submit(client, "neighbour", 1, 600, max_lost_leases=2)
+    ids = await submit(client, "crash_in_effect", max_attempts=1, max_lost_leases=2)
+    await lose_once(client, 2)
+    async with worker(tmp_path, client):
+        (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
+    assert (tmp_path / "payments").read_text().split() == ids
+    assert "InDoubt" in task.last_error
