@@ -83,12 +83,14 @@ async def test_half_an_answer_of_a_dead_worker_is_reset_and_comes_again_whole(
 
 @pytest.mark.long
 async def test_durable_output_survives_a_killed_worker(tmp_path: Path) -> None:
-    """The later runs are in processes of their own, and the output overflows every buffer."""
+    """The later runs are in a separate process, and the output overflows every buffer."""
     (tmp_path / "handlers.py").write_text(HANDLERS)
     words = [f"word {number} " for number in range(30_000)]
     queue = f"q-{uuid.uuid4().hex[:8]}"
     async with local_node() as node, Client(node.address) as client:
-        task = await client.tasks.submit(queue, json.dumps(words).encode(), type="durable")
+        task = await client.tasks.submit(
+            queue, json.dumps(words).encode(), type="durable", max_lost_leases=2
+        )
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
         early = client.tasks.stream(task.task_id)
         async with agent(tmp_path, *run, "--lease-ttl-ms", "3000") as first:

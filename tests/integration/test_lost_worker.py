@@ -75,7 +75,7 @@ def shell_out() -> None:
 
 @agent.task()
 def crash_in_effect(ctx) -> None:
-    ctx.effect("pay", lambda: (pay(ctx.task_id), os._exit(1)))
+    ctx.effect(lambda: (pay(ctx.task_id), os._exit(1)))
 """
 READY = "leases are renewed by a separate process"
 
