@@ -15,6 +15,7 @@ from coord.core.cluster.commands import (
     SetDiskQuota,
     SetQuota,
 )
+from coord.core.extensions.domain import EvictRuns
 from coord.pb import cluster_pb2
 
 
@@ -25,6 +26,7 @@ class ClusterKind(Kind):
     SET_QUOTA = 22
     SET_DISK_QUOTA = 230
     RESUME_CLUSTER = 210
+    EVICT_RUNS = 232
 
 
 K = ClusterKind
@@ -45,4 +47,11 @@ ROWS: Final = (
     row_of(K.SET_QUOTA, SetQuota, encode=header_only(cluster_pb2.QuotaResponse), level=1),
     row_of(K.SET_DISK_QUOTA, SetDiskQuota, encode=header_only(cluster_pb2.QuotaResponse), level=8),
     row_of(K.RESUME_CLUSTER, ResumeCluster, reply=ClusterResumed, level=8),
+    row_of(
+        K.EVICT_RUNS,
+        EvictRuns,
+        request=cluster_pb2.EvictRunsRequest,
+        encode=header_only(cluster_pb2.QuotaResponse),
+        level=9,
+    ),
 )

@@ -22,6 +22,7 @@ from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
+from coord.core.extensions.domain import EXTENSIONS
 from coord.core.fences import FENCES
 from coord.core.history.commands import HISTORY
 from coord.core.journal.commands import JOURNAL
@@ -60,6 +61,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     BLOBS,
     FENCES,
     HISTORY,
+    EXTENSIONS,
     MAILBOXES,  # last: see its module
 )
 

@@ -9,6 +9,7 @@ from typing import Final
 from coord.core.backups.state import backups_of
 from coord.core.locks.state import BARRIER, GROUP, PLAIN
 from coord.core.schedules.state import MISSED, SKIPPED, STARTED, schedule_tables
+from coord.core.tasks.extensions import REASONS
 from coord.core.topics.state import topic_tables
 from coord.core.workflows.state.tables import flow_tables
 from coord.metrics.families import Counter, Family, Gauge, LabelValues, Node
@@ -22,6 +23,11 @@ def _backup_age_s(node: Node) -> float | None:
 def _schedule_outcomes(node: Node) -> dict[LabelValues, float]:
     totals = schedule_tables(node.state).totals
     return {(outcome,): totals.get(outcome) or 0 for outcome in (STARTED, SKIPPED, MISSED)}
+
+
+def _evictions(node: Node) -> dict[LabelValues, float]:
+    totals = node.state.task_tables.extensions.evictions
+    return {(reason,): totals.get(reason) or 0 for reason in REASONS}
 
 
 def _holders(node: Node) -> dict[LabelValues, float]:
@@ -53,6 +59,12 @@ CLUSTER: Final[tuple[Family, ...]] = (
         "coord_workflows",
         "Workflows, including finished ones that are retained.",
         lambda node: len(flow_tables(node.state).by_name),
+    ),
+    Counter(
+        "coord_failed_runs_evicted_total",
+        "Dead tasks and failed workflows that were evicted within 14 days to admit new work.",
+        _evictions,
+        ("reason",),
     ),
     Gauge("coord_schedules", "Schedules.", lambda node: len(schedule_tables(node.state).schedules)),
     Gauge(

@@ -314,6 +314,16 @@ class SetDiskQuotaRequest(_message.Message):
     limit_bytes: int
     def __init__(self, limit_bytes: _Optional[int] = ...) -> None: ...
 
+class EvictRunsRequest(_message.Message):
+    __slots__ = ("header", "memory_bytes", "disk_bytes")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    memory_bytes: int
+    disk_bytes: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., memory_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ...) -> None: ...
+
 class ResourceUsage(_message.Message):
     __slots__ = ("resource", "bytes", "limit_bytes", "automatic", "alarm", "exhausted", "used_by", "remedy")
     class UsedByEntry(_message.Message):

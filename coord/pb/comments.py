@@ -248,6 +248,8 @@ COMMENTS: dict[str, str] = {
     "coord.v1.EraseRunsRequest.queue": "With `task_id`: erase the task only if it was in this queue. Without it, the caller needs the right to manage all queues.",
     "coord.v1.EraseRunsRequest.workflow_id": "Includes the workflow's tasks and child workflows.",
     "coord.v1.ErrorClass": "The kind of error that ended an attempt.",
+    "coord.v1.EvictRunsRequest": "The log entry with which a leader evicts failed runs that are past their guaranteed retention.",
+    "coord.v1.EvictRunsRequest.memory_bytes": "The bytes to free.",
     "coord.v1.ExplainLockResponse.cycle": "The last link waits for the first. Empty if there is no cycle.",
     "coord.v1.ExplainLockResponse.incomplete": "The search for a cycle was cut short by its size, or by names that the caller may not read.",
     "coord.v1.ExplainTaskResponse.ahead": "For a ready task, the number of tasks ahead of it in the queue.",

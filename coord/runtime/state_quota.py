@@ -6,7 +6,8 @@ two, before it proposes a command: what is in the log is applied, whatever its s
 
 At a limit the alarm is raised, and new work is refused until a tenth of the limit is free again.
 Work that is already under way continues in a reserve above the limit. Commands that end work or
-free space are never refused."""
+free space are never refused. The alarm waits for the eviction of extended runs
+(`coord.runtime.evictor`), as long as the reserve lasts."""
 
 from __future__ import annotations
 
@@ -23,6 +24,7 @@ from coord.core.batch import Command
 from coord.core.cluster.state import disk_quota_bytes, quota_bytes
 from coord.core.domains import REGISTRY, state_size
 from coord.core.state import State
+from coord.core.tasks.extensions import DISK, MEMORY
 from coord.replication.port import Member
 
 MIN_RESERVE_BYTES: Final = 64 * 1024 * 1024
@@ -45,6 +47,9 @@ class Resource(StrEnum):
 
     MEMORY = "memory"
     DISK = "disk"
+
+
+SCOPES: Final = {Resource.MEMORY: MEMORY, Resource.DISK: DISK}
 
 
 class Usage(NamedTuple):
@@ -106,9 +111,12 @@ class StateQuota:
         now = tuple(members)
         if now != self._members:
             self._members, self._nodes_here = now, _nodes_beside(self._node_id, now)
-        memory, disk = self._with_alarm(self._memory(state)), self._with_alarm(self._disk(state))
+        memory = self._with_alarm(state, self._memory(state))
+        disk = self._with_alarm(state, self._disk(state))
         spare = min(memory.limit_bytes - memory.used_bytes, disk.limit_bytes - disk.used_bytes)
-        self._unseen_left = 0 if self._alarms else min(spare // _LARGEST_STEP_BYTES, _MAX_UNSEEN)
+        self._unseen_left = (
+            0 if self._alarms else min(max(0, spare) // _LARGEST_STEP_BYTES, _MAX_UNSEEN)
+        )
         self._set_bytes = _settings(state)
         return memory, disk
 
@@ -174,9 +182,14 @@ class StateQuota:
             return Usage(Resource.DISK, used, limit, ceiling, automatic=True)
         return Usage(Resource.DISK, used, given, min(ceiling, _with_reserve(given)), False)
 
-    def _with_alarm(self, usage: Usage) -> Usage:
-        limit = usage.limit_bytes
-        if usage.used_bytes < (limit - limit // 10 if usage.resource in self._alarms else limit):
+    def _with_alarm(self, state: State, usage: Usage) -> Usage:
+        limit, scope = usage.limit_bytes, SCOPES[usage.resource]
+        extensions = state.task_tables.extensions
+        if usage.resource in self._alarms:
+            limit -= limit // 10
+        elif scope in extensions.pools or scope in extensions.pressure:
+            limit = usage.ceiling_bytes
+        if usage.used_bytes < limit:
             self._alarms.discard(usage.resource)
             return usage
         self._alarms.add(usage.resource)

@@ -24,7 +24,7 @@ def failure_of(seed):
     ("owner", "broken", "failure"),
     [
         (jobs, "signal_parent", "has missed the end of a child"),
-        (jobs, "_release", "a child is released"),
+        (jobs, "release_child", "a child is released"),
     ],
 )
 def test_a_step_that_is_left_out_is_caught(monkeypatch, owner, broken, failure):

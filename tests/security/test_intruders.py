@@ -52,6 +52,7 @@ NO_METHOD: Final = {
     "RecordAudit",
     "FireSchedule",
     "SupplyValues",
+    "EvictRuns",
     "AdvanceBackupSchedule",
 }
 """Commands that nodes make themselves, from calls that have cases or from their settings."""

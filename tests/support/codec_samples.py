@@ -26,6 +26,7 @@ from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cache.domain import ClearCache
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
+from coord.core.extensions.domain import EvictRuns
 from coord.core.fences import Fence, FencedTxn
 from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHistory
 from coord.core.journal.calls import JournalCall
@@ -448,6 +449,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.RECORD_BACKUP: (
         backup_pb2.RecordBackupRequest(header=HEADER, revision=1, created_unix_ms=2, node_id="n"),
         RecordBackup(1, 2, "n"),
+    ),
+    K.EVICT_RUNS: (
+        cluster_pb2.EvictRunsRequest(header=HEADER, memory_bytes=1, disk_bytes=2),
+        EvictRuns(1, 2),
     ),
     K.ADVANCE_BACKUP_SCHEDULE: (
         backup_pb2.AdvanceBackupScheduleRequest(header=HEADER, series="s", slot_unix_ms=3),

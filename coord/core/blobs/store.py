@@ -149,6 +149,21 @@ class BlobStore:
         if not self.owners[key[0]]:
             del self.owners[key[0]]
 
+    def size_owned_by(self, owner: int) -> int:
+        """Return the bytes of the contents that a task or workflow has, shared or not."""
+        if owner not in self.owners:
+            return 0
+        blobs = self.owned.records(self.owned.keys_between((owner, ""), (owner + 1, "")))
+        return sum([self.size_of_content(blob.content) for blob in blobs])
+
+    def size_of_content(self, serial: int) -> int:
+        """Return the bytes that a content counts for in its namespace; 0 if there is none."""
+        content = self.contents.get(serial)
+        if content is None:
+            return 0
+        chunks = sum(1 for _ in self.chunks.keys_between((serial, 0), (serial + 1, 0)))
+        return content.size + chunks * CHUNK_ROW_BYTES
+
     def collect(self, ctx: Context, max_steps: int) -> int:
         """Remove the next rows that are no longer needed, and return the number of steps."""
         left = max_steps * _ROWS_A_STEP

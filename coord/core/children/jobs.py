@@ -68,7 +68,7 @@ def _visit(ctx: Context, tables: ChildTables, job: FamilyJob, at_most: int) -> i
         if job.kind == _CANCEL:
             _cancel(ctx, tables, serial, link)
         elif link.kept:
-            _release(ctx, tables, serial)
+            release_child(ctx, tables, serial)
     if len(serials) == at_most and serials[-1] < job.last:
         tables.family.push(job._replace(first=serials[-1] + 1))
     return max(1, len(serials))
@@ -89,7 +89,7 @@ def _cancel(ctx: Context, tables: ChildTables, serial: int, link: Link) -> None:
         cancel(ctx, tables.tasks, tables.tasks.queues.edit(task.queue), task)
 
 
-def _release(ctx: Context, tables: ChildTables, serial: int) -> None:
+def release_child(ctx: Context, tables: ChildTables, serial: int) -> None:
     """Leave a child to its own retention. That of a completed task starts now, because completed
     tasks are purged in the order in which they were queued for it."""
     link = tables.family.links.edit(serial)

@@ -21,7 +21,7 @@ from coord.core.tasks.queues.ranks import is_in_views, rank_of
 from coord.core.tasks.queues.records import Queue, Retained
 from coord.core.tasks.queues.turns import blocks_key, is_in_line, line_name
 from coord.core.tasks.records import RETENTION_TIMER, TASK, TASK_TIMER, Task
-from coord.core.tasks.retention import kept_ms, stone_ends_ms
+from coord.core.tasks.retention import kept_ms, purged_at_ms, stone_ends_ms
 from coord.core.tasks.states import REACHABLE, TaskState
 from coord.core.tasks.transitions import keeps_key
 
@@ -87,7 +87,7 @@ def _check_task(state: State, task: Task) -> None:
         invariant(compact, "completed task is compact", where)
     elif task.finished:
         armed = state.ctx.timers.deadline_of(TASK_TIMER, task.serial)
-        due = task.since_ms + kept_ms(task)
+        due = purged_at_ms(task)
         invariant(armed == due, "retention timer", (where, armed))
         kept = state.ctx.behind or due > state.now_ms
         invariant(kept, "retention is not over", where)

@@ -24,7 +24,7 @@ from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queues.indexes import WINDOW_MS, quantile_ms
-from coord.core.tasks.queues.quota import Taken, full_by, kept_tasks, taken_by
+from coord.core.tasks.queues.quota import Taken, counted_for, full_by, kept_tasks
 from coord.core.tasks.queues.records import NamespaceQuota, Queue
 from coord.core.tasks.records import NO_HINTS, Task, serial_of, serial_of_rank, task_id_of
 from coord.core.tasks.retention import kept_ms
@@ -419,7 +419,7 @@ def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
         quota_tasks=queue.quota_tasks,
         quota_bytes=queue.quota_bytes,
         policy=int(queue.policy),
-        full_by=full_by(queue),
+        full_by=full_by(state.task_tables, queue),
         deleting=queue.deleting,
         retries_per_minute=retries.rate.count if retries and retries.rate else 0,
         paused_by_task_id=task_id_of(retries.paused_by) if retries and retries.paused_by else "",
@@ -489,4 +489,4 @@ def queue_stats(
 def namespace_use(state: State, namespace: str) -> tuple[Taken, NamespaceQuota]:
     """Return the usage and the quota of a namespace."""
     tables = state.task_tables
-    return taken_by(tables, namespace), tables.namespace_quotas.get(namespace) or (0, 0)
+    return counted_for(tables, namespace), tables.namespace_quotas.get(namespace) or (0, 0)

@@ -181,6 +181,7 @@ class Task:
     cached_from: int = 0  # the serial of the task whose cached result completed it
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
+    extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
     journal_size: int = 0  # a part of `size`
     journal_refs: tuple[int, int] = (0, 0)  # the references in its journal, and their bytes
     size: int = 0  # as counted for its queue: see `coord.core.tasks.accounting`

@@ -12,6 +12,7 @@ results, or because the policy of the queue purged the task early.
     dead or cancelled, by default KEY_MS                  KEY_MS
 
 Dead and cancelled tasks keep their payloads, because they can be retried, and have a timer each.
+By default, a dead task then stays without its key (`coord.core.tasks.extensions`).
 Children are kept for their parents first (`coord.core.tasks.family`)."""
 
 from __future__ import annotations
@@ -21,9 +22,11 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.timers import Timers
+from coord.core.base.values import Ref
 from coord.core.blobs.attaching import drop_payload
 from coord.core.tasks.accounting import (
     add_size,
+    grow_task,
     is_compact,
     leave_journal,
     resize,
@@ -31,9 +34,10 @@ from coord.core.tasks.accounting import (
     task_size,
     tombstone_size,
 )
+from coord.core.tasks.extensions import EXTENDED_MS, EXTENSIONS_LEVEL, Extension
 from coord.core.tasks.queues.records import Queue, Retained, Tombstone
 from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, UNKNOWN_ATTEMPT, Task
-from coord.core.tasks.states import COMPLETED
+from coord.core.tasks.states import COMPLETED, DEAD
 from coord.core.tasks.tables import TaskTables
 
 RESULT_MS: Final = 600_000
@@ -50,6 +54,56 @@ def has_payload(tables: TaskTables, task: Task) -> bool:
 def kept_ms(task: Task) -> int:
     """Return how long a task that has ended is kept."""
     return task.options.retention_ms or (RESULT_MS if task.state is COMPLETED else KEY_MS)
+
+
+def purged_at_ms(task: Task) -> int:
+    """Return when a finished task outside the lines is purged or extended."""
+    return task.since_ms + (EXTENDED_MS if task.extended else kept_ms(task))
+
+
+def extend_task(ctx: Context, tables: TaskTables, task: Task) -> bool:
+    """Keep a dead task whose default retention period has expired. Return whether it stays."""
+    until_ms = task.since_ms + EXTENDED_MS
+    qualifies = task.state is DEAD and not task.options.retention_ms and until_ms > ctx.now_ms
+    if ctx.level < EXTENSIONS_LEVEL or not qualifies:
+        return False
+    _expire_key(tables, task)
+    row = task_extension(tables, task, task.since_ms + KEY_MS)
+    row.until_ms, task.extended = until_ms, True
+    tables.extensions.add(task.serial, row)
+    ctx.timers.arm(TASK_TIMER, task.serial, until_ms)
+    return True
+
+
+def task_extension(tables: TaskTables, task: Task, since_ms: int) -> Extension:
+    """Return the row for a task that would have been purged at `since_ms`."""
+    row = Extension(task.queue[0], task.queue[1], since_ms, size=task.size)
+    row.attached_size = tables.blobs.size_owned_by(task.serial)
+    has_refs = any(isinstance(one, Ref) for one in (task.payload, task.checkpoint, task.result))
+    row.on_disk = has_refs or task.journal_refs[0] > 0 or row.attached_size > 0
+    row.scan_ms = since_ms if task.serial in tables.family.children else 0
+    return row
+
+
+def expire_key_of_member(ctx: Context, tables: TaskTables, queue: Queue, key: str) -> None:
+    """Free an idempotency key that is known only because the parent of its task is extended. Until
+    another submit wants such a key, it stays, so that a retry of the parent finds its child."""
+    serial = queue.known_keys.get(key) or 0
+    if not tables.extensions.root_of(serial):
+        return
+    task, ends_ms = tables.tasks[serial], tables.extensions.rows[serial].since_ms
+    if task.state is COMPLETED and not task.options.retention_ms:
+        ends_ms += KEY_MS - RESULT_MS
+    if ends_ms <= ctx.now_ms:
+        _expire_key(tables, task)
+
+
+def _expire_key(tables: TaskTables, task: Task) -> None:
+    if task.idempotency_key:
+        task = tables.tasks.edit(task.serial)
+        tables.queues[task.queue].known_keys.pop(task.idempotency_key)
+        task.idempotency_key, task.spec_digest = "", 0
+        grow_task(tables, task, task_size(task, compact=is_compact(tables, task)) - task.size)
 
 
 def stone_ends_ms(stone: Tombstone) -> int:
@@ -209,6 +263,7 @@ def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task
     take_off(ctx, tables, queue, task)
     leave_journal(tables, task)
     tables.family.remove(serial)
+    tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     return task

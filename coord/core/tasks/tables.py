@@ -19,6 +19,7 @@ from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
+from coord.core.tasks.extensions import Extensions
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
 from coord.core.tasks.mail import Mail
@@ -62,6 +63,7 @@ class TaskTables:
         "compact_after",
         "elsewhere",
         "end_watchers",
+        "extensions",
         "family",
         "finished",
         "flows",
@@ -119,6 +121,7 @@ class TaskTables:
         )
         self.family = Family()  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.blobs` these
+        self.extensions = Extensions()  # and `coord.core.extensions` these
         self.cache = ResultCache()  # and `coord.core.cache` these
         self.history = HistoryTables(settings)  # and `coord.core.history` these
         self.recorder: Recorder | None = None  # set by a node, and not part of the state

@@ -40,7 +40,12 @@ from coord.core.tasks.records import (
     rank_key,
     task_id_of,
 )
-from coord.core.tasks.retention import keep_completed, keep_for_flow, keep_for_parent, kept_ms
+from coord.core.tasks.retention import (
+    keep_completed,
+    keep_for_flow,
+    keep_for_parent,
+    purged_at_ms,
+)
 from coord.core.tasks.states import (
     CANCELLED,
     CLAIMED,
@@ -229,6 +234,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     elif task.state is COMPLETED:
         queue.kept_by_flows -= 1
     tables.family.remove(serial)
+    tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     if task.state is not COMPLETED:
@@ -244,6 +250,8 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     else:
         tables.flows.retried(ctx, task)
     tables.boards.keep_watches(task.serial)
+    tables.extensions.retried(task.serial, ctx.now_ms)
+    task.extended = False
     task.attempt = 0
     if ctx.level >= 1:
         task.lost_leases = 0
@@ -461,7 +469,7 @@ def _deadline_of(task: Task) -> int:
             return _first_end(lease, deadline)
         return lease.expires_at_ms
     if task.finished:
-        return 0 if task.kept or blocks_key(task) else task.since_ms + kept_ms(task)
+        return 0 if task.kept or blocks_key(task) else purged_at_ms(task)
     if task.state in _WAIT_FOR_A_TIME and task.ready_at_ms:
         return min(deadline, task.ready_at_ms) if deadline else task.ready_at_ms
     if task.options.schedule_to_start_timeout_ms and task.state is READY:

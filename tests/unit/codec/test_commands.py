@@ -137,6 +137,7 @@ def test_numbers_are_for_ever() -> None:
         "CONTROL_WORKFLOW": 165,
         "CONTROL_NODE": 166,
         "UPGRADE_WORKFLOW": 167,
+        "EVICT_RUNS": 232,
         "RECORD_BACKUP": 205,
         "ADVANCE_BACKUP_SCHEDULE": 206,
         "CONFIGURE_HISTORY": 270,

@@ -26,6 +26,7 @@ def test_commands_that_only_nodes_create_have_no_method() -> None:
         "ADVANCE_BACKUP_SCHEDULE",
         "BOOTSTRAP",
         "CANCEL_LOCK_WAIT",
+        "EVICT_RUNS",
         "FIRE_SCHEDULE",
         "MATCH_TASKS",
         "RECORD_AUDIT",

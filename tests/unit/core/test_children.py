@@ -52,7 +52,7 @@ def test_each_entry_cancels_a_bounded_part_of_10_000_children():
 @pytest.mark.parametrize(
     ("owner", "broken", "command", "violated"),
     [
-        (jobs, "_release", "complete task=t2 token=3", "a child is released"),
+        (jobs, "release_child", "complete task=t2 token=3", "a child is released"),
         (jobs, "_cancel", "cancel task=t2", "a called child is cancelled"),
         (Family, "remove", "delete-queue queue=c force=yes", "a child exists"),
         (Family, "index", "submit queue=c parent=t2:3", "index of children"),

@@ -27,6 +27,7 @@ from coord.core.tasks.causes import Cause, cause_of, note_cause
 from coord.core.tasks.errors import task_finished, task_not_claimed, task_not_found
 from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import TASK_TIMER, Lease, Task, serial_of
+from coord.core.tasks.retention import extend_task
 from coord.core.tasks.states import DEAD, READY, SUSPENDED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import (
@@ -126,7 +127,8 @@ def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Check what ends the task before what ends only one attempt."""
     now_ms, serial, options, lease = ctx.now_ms, task.serial, task.options, task.lease
     if task.finished:
-        forget(ctx, tables, serial)
+        if not extend_task(ctx, tables, task):
+            forget(ctx, tables, serial)
     elif 0 < task.dies_at_ms <= now_ms:
         _time_out_task(ctx, tables, serial)
     elif task.state is READY:

@@ -3,7 +3,8 @@
 A submit is accepted or refused as a whole, before anything changes. It is refused if a queue or a
 namespace has used up its quota (QUOTA_EXCEEDED), if the cluster is full (LIMIT_EXCEEDED), or if an
 idempotency key belongs to a different task (IDEMPOTENCY_CONFLICT). No accepted task is purged early
-to make room, unless the policy of its queue allows it.
+to make room, unless the policy of its queue allows it. Extended runs do not count: they are evicted
+afterwards (`coord.core.tasks.extensions`).
 
 Usage is counted for every namespace except the default one, which has the remainder. So a cluster
 without namespaces counts nothing twice."""
@@ -29,9 +30,10 @@ from coord.core.tasks.errors import (
     over_quota,
     partly_known_gang,
 )
+from coord.core.tasks.extensions import TASK_COUNT, namespace_scope, queue_scope
 from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.queues.records import NamespaceUse, Queue, RetentionPolicy
-from coord.core.tasks.retention import drop_early
+from coord.core.tasks.retention import drop_early, expire_key_of_member
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 
@@ -132,6 +134,8 @@ def _look_up(
     """Return whether the key of a spec already names a task, or an earlier spec of the same submit.
     Refuse the key if that task is different."""
     at = (spec.queue, spec.idempotency_key)
+    if queue is not None and tables.extensions.rows.size:
+        expire_key_of_member(ctx, tables, queue, spec.idempotency_key)
     serial = 0 if queue is None else queue.known_keys.get(spec.idempotency_key) or 0
     if serial:
         noted = _noted_digest(tables, serial)
@@ -158,16 +162,18 @@ def _check_queue_room(
 ) -> Rejected | None:
     limit, total = ctx.limits.max_tasks, len(tables.tasks) + len(tables.tombstones)
     if may_be_beyond(total + tasks, limit):
-        own = 0 if queue is None else kept_tasks(queue) + queue.stones
+        total -= tables.extensions.pool(TASK_COUNT).tasks
+        own = 0 if queue is None else _counted(tables, queue).tasks + queue.stones
         if beyond_share(own + tasks, total + tasks, limit):
             return share_exceeded("queue", own, "tasks", limit)
+        tables.extensions.press(TASK_COUNT)
     if queue is None:
         return None
     if queue.deleting:
         return being_deleted(queue)
     if not queue.quota_tasks and not queue.quota_bytes:
         return None
-    kept, held = kept_tasks(queue), queue.size
+    kept, held = _counted(tables, queue)
     if queue.policy is _DROP_RESULTS_OLDEST:
         kept -= len(queue.completed) - queue.kept_by_parents
         held -= queue.completed_size
@@ -175,7 +181,14 @@ def _check_queue_room(
         return over_quota(queue, "tasks", queue.quota_tasks, kept)
     if 0 < queue.quota_bytes < held + size:
         return over_quota(queue, "bytes", queue.quota_bytes, held)
+    tables.extensions.press(queue_scope(queue.name))
     return None
+
+
+def _counted(tables: TaskTables, queue: Queue) -> Taken:
+    """Return the usage of a queue without what can be evicted."""
+    spare = tables.extensions.pool(queue_scope(queue.name))
+    return Taken(kept_tasks(queue) - spare.tasks, queue.size - spare.size)
 
 
 def _check_needs(
@@ -269,11 +282,12 @@ def kept_tasks(queue: Queue) -> int:
     return queue.unfinished + len(queue.completed) + len(queue.dead) + len(queue.cancelled)
 
 
-def full_by(queue: Queue) -> str:
+def full_by(tables: TaskTables, queue: Queue) -> str:
     """Return which quota of a queue is used up: "tasks", "bytes", or "" for neither."""
-    if queue.quota_tasks and kept_tasks(queue) >= queue.quota_tasks:
+    kept, held = _counted(tables, queue)
+    if queue.quota_tasks and kept >= queue.quota_tasks:
         return "tasks"
-    return "bytes" if queue.quota_bytes and queue.size >= queue.quota_bytes else ""
+    return "bytes" if queue.quota_bytes and held >= queue.quota_bytes else ""
 
 
 def drop_surplus(ctx: Context, tables: TaskTables, queue: Queue) -> None:
@@ -281,16 +295,17 @@ def drop_surplus(ctx: Context, tables: TaskTables, queue: Queue) -> None:
     purged for each task that arrives or ends, which bounds both the work and the surplus."""
     if queue.policy is not _DROP_RESULTS_OLDEST:
         return
+    tables.extensions.press(queue_scope(queue.name))
     for _ in range(_DROPPED_AT_ONCE):
-        too_many = 0 < queue.quota_tasks < kept_tasks(queue)
-        if not too_many and not 0 < queue.quota_bytes < queue.size:
+        kept, held = _counted(tables, queue)
+        if not 0 < queue.quota_tasks < kept and not 0 < queue.quota_bytes < held:
             break
         if not drop_early(ctx, tables, queue):
             break
 
 
 class Taken(NamedTuple):
-    """The usage of a namespace. `size` includes tombstones."""
+    """The usage of a queue or namespace. `size` includes tombstones."""
 
     tasks: int
     size: int
@@ -301,6 +316,13 @@ def taken_by(tables: TaskTables, namespace: str) -> Taken:
     tasks, size = taken_by_tasks(tables, namespace)
     size += tables.other_bytes.get(namespace, 0)
     return Taken(tasks, size + tables.blobs.bytes_in.get(namespace, 0))
+
+
+def counted_for(tables: TaskTables, namespace: str) -> Taken:
+    """Return the usage of a namespace without what can be evicted."""
+    scope, taken = namespace_scope(namespace), taken_by(tables, namespace)
+    spare, uncollected = tables.extensions.pool(scope), tables.extensions.pressure.get(scope) or 0
+    return Taken(taken.tasks - spare.tasks, max(0, taken.size - spare.size - uncollected))
 
 
 def taken_by_tasks(tables: TaskTables, namespace: str) -> Taken:
@@ -317,11 +339,12 @@ def check_room(ctx: Context, tables: TaskTables, tasks: int, size: int) -> Rejec
     quota = tables.namespace_quotas.get(ctx.namespace)
     if quota is None:
         return None
-    taken = taken_by(tables, ctx.namespace)
+    taken = counted_for(tables, ctx.namespace)
     if 0 < quota[0] < taken.tasks + tasks:
         return over_namespace_quota(ctx.namespace, "tasks", quota[0], taken.tasks)
     if 0 < quota[1] < taken.size + size:
         return over_namespace_quota(ctx.namespace, "bytes", quota[1], taken.size)
+    tables.extensions.press(namespace_scope(ctx.namespace))
     return None
 
 

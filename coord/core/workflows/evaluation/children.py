@@ -26,6 +26,7 @@ from coord.core.workflows.data.results import (
 from coord.core.workflows.definitions.model import Argument, ArgumentKind, Child, Loop
 from coord.core.workflows.errors import definition_not_found, reason_of
 from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
+from coord.core.workflows.lifecycle.extending import holder_of_id
 from coord.core.workflows.lifecycle.guards import refuse_depth, refuse_nested
 from coord.core.workflows.lifecycle.instances import (
     Start,
@@ -93,6 +94,7 @@ def start_child(
     start = Start(_name_of(ctx, tables, workflow, place, unit), given, workflow.started_by)
     start.keys, start.requesters = keys, workflow.requesters
     start.parts, start.retention_ms = parts, workflow.retention_ms
+    start.retention_given = workflow.retention_given
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)
@@ -155,7 +157,7 @@ def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, u
         name = f"{name}/{unit}"
     elif iteration := tables.nodes[workflow.serial, place].iteration:
         name = f"{name}/{iteration}"
-    if len(name.encode()) > ctx.limits.max_name_bytes or (namespace, name) in tables.by_name:
+    if len(name.encode()) > ctx.limits.max_name_bytes or holder_of_id(tables, namespace, name):
         return free_name(tables, namespace, f"w{workflow.serial}/{place}/{ctx.revision}")
     return (namespace, name)
 

@@ -33,6 +33,7 @@ from coord.core.workflows.definitions.model import options_of
 from coord.core.workflows.errors import node_not_open, reason_of
 from coord.core.workflows.evaluation.node_tasks import make_task, refuse_task
 from coord.core.workflows.evaluation.outcomes import Trace, trace_of
+from coord.core.workflows.lifecycle.extending import end_extension
 from coord.core.workflows.lifecycle.transitions import ITSELF, By, arm, finish, wake_schedule
 from coord.core.workflows.state.history import note, user_of
 from coord.core.workflows.state.records import (
@@ -273,6 +274,7 @@ def handler_retried(ctx: Context, tables: FlowTables, task: Task) -> None:
     """The task of a handler returns to its queue."""
     workflow, name = tables.workflows.edit(_serial_of(task)), _name_of(task)
     note(ctx, tables, workflow, EventKind.HANDLER_STARTED, actor=user_of(ctx), detail=name)
+    end_extension(ctx, tables, workflow)
     _update_handler(ctx, workflow, HandlerRun(name, int(NodeState.OPEN), task.serial))
 
 

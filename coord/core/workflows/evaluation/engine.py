@@ -40,6 +40,7 @@ from coord.core.workflows.evaluation.propagation import (
 )
 from coord.core.workflows.evaluation.rerun import continue_nodes, reopen_child
 from coord.core.workflows.evaluation.waits import time_out_approval, time_out_wait
+from coord.core.workflows.lifecycle.extending import extend_workflow
 from coord.core.workflows.lifecycle.instances import begin_purge, purge_workflow
 from coord.core.workflows.lifecycle.transitions import (
     DEFAULT_GRACE_MS,
@@ -77,7 +78,8 @@ def workflow_due(ctx: Context, tables: FlowTables, serial: int) -> None:
     """The time of a workflow has come: its deadline, the end of a grace, or of its retention."""
     workflow = tables.workflows.edit(serial)
     if workflow.state in TERMINAL:
-        begin_purge(ctx, tables, workflow)
+        if not extend_workflow(ctx, tables, workflow):
+            begin_purge(ctx, tables, workflow)
     elif workflow.state in GOES_ON:
         why = (int(Why.TIMEOUT), "")
         stop(ctx, tables, workflow, WorkflowState.TIMED_OUT, why, DEFAULT_GRACE_MS)

@@ -20,6 +20,7 @@ from coord.core.workflows.data.results import rows_between
 from coord.core.workflows.definitions.graph import NO_NODE, SUCCESS
 from coord.core.workflows.definitions.model import Child
 from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
+from coord.core.workflows.lifecycle.extending import end_extension
 from coord.core.workflows.lifecycle.keys import is_in_line, is_queued, join_line
 from coord.core.workflows.lifecycle.transitions import (
     FAILURES,
@@ -143,6 +144,7 @@ def _run_again(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     """Undo the end of a workflow. Its deadline restarts, like the total timeout of a task, and
     its handlers run again after its next ending."""
     tables.enter_state(workflow, WorkflowState.RUNNING)
+    end_extension(ctx, tables, workflow)
     workflow.resumes, workflow.handlers = workflow.resumes + 1, ()
     workflow.goal, workflow.why, workflow.stopped = 0, NO_REASON, 0
     workflow.revoked_ms = workflow.ended_ms = workflow.ended_wall_ms = 0

@@ -13,9 +13,11 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
+from coord.core.tasks.extensions import ID_REUSED, WORKFLOW_COUNT
 from coord.core.tasks.transitions import forget
 from coord.core.workflows.data.reading import end_waits_of, is_awaited
 from coord.core.workflows.definitions.model import digests_of
+from coord.core.workflows.lifecycle.extending import DEFAULT_RETENTION_MS
 from coord.core.workflows.lifecycle.guards import is_prepaid, nested_tasks
 from coord.core.workflows.lifecycle.keys import RunKeys, is_queued, join_line, leave_line, line_of
 from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS, arm, stop
@@ -51,7 +53,6 @@ from coord.core.workflows.state.tables import (
     workflow_size,
 )
 
-DEFAULT_RETENTION_MS: Final = 86_400_000
 _LOOKED_AT: Final = 64  # members of a line, when a strategy is applied
 _ROWS_A_STEP: Final = 8
 
@@ -70,6 +71,7 @@ class Start:
         "parent",
         "parts",
         "requesters",
+        "retention_given",
         "retention_ms",
         "trace",
         "version",
@@ -82,6 +84,7 @@ class Start:
         self.requesters: tuple[str, ...] = ()
         self.attributes: Facts = ()
         self.retention_ms = DEFAULT_RETENTION_MS
+        self.retention_given = False
         self.parent = (0, 0, 0)
         self.depth = 1
         self.keys = RunKeys()
@@ -103,12 +106,19 @@ def free_name(tables: FlowTables, namespace: str, wanted: str) -> Name:
 
 def check_workflow_room(ctx: Context, tables: FlowTables) -> Rejected | None:
     """Return why there cannot be another workflow, or None."""
-    limit = ctx.limits.max_workflows
-    return limit_exceeded("workflows", limit) if len(tables.workflows) >= limit else None
+    limit, extensions = ctx.limits.max_workflows, tables.tasks.extensions
+    if len(tables.workflows) < limit:
+        return None
+    if len(tables.workflows) - len(extensions.pool(WORKFLOW_COUNT).serials) >= limit:
+        return limit_exceeded("workflows", limit)
+    extensions.press(WORKFLOW_COUNT)
+    return None
 
 
 def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Start) -> Workflow:
     """Create a workflow; its first nodes open after this."""
+    if start.name in tables.by_name:
+        _free_id(ctx, tables, tables.by_name[start.name])
     serial, definition = ctx.next_revision(), stored.definition
     workflow = Workflow(
         serial,
@@ -127,6 +137,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
         parts=start.parts,
         limits=start.limits,
         requesters=start.requesters,
+        retention_given=start.retention_given,
     )
     # A run from before the feature level was raised keeps its rules, also in new children.
     parent = tables.workflows.get(start.parent[0])
@@ -193,6 +204,28 @@ def release_key(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     arm(ctx, workflow)
 
 
+def evict(ctx: Context, tables: FlowTables, serial: int, reason: str) -> bool:
+    """Purge an extended task or workflow early. Return False if that is already in progress."""
+    if serial in tables.tasks.tasks:
+        forget(ctx, tables.tasks, serial)
+    elif tables.workflows[serial].retention_ms:
+        workflow = tables.workflows.edit(serial)
+        workflow.kept = False
+        begin_purge(ctx, tables, workflow)
+        arm(ctx, workflow)
+    else:
+        return False
+    tables.tasks.extensions.count_eviction(reason)
+    return True
+
+
+def _free_id(ctx: Context, tables: FlowTables, serial: int) -> None:
+    """Evict the workflow whose id a new one takes. A failed run that keeps it goes too, because a
+    retry would mistake the new workflow for its child."""
+    evict(ctx, tables, tables.tasks.extensions.root_of(serial) or serial, ID_REUSED)
+    evict(ctx, tables, serial, ID_REUSED)
+
+
 def begin_purge(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     """The retention of a workflow is over. Its id is free from now on. `workflow` comes from
     `edit`. Whoever waits for it takes its outcome before it goes."""
@@ -230,6 +263,7 @@ def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
     tables.size -= workflow_size(workflow)
     drop_values(ctx, workflow, values_in_workflow(workflow))
     tables.workflows.remove(workflow.serial)
+    tables.tasks.extensions.remove(workflow.serial)
     if workflow.serial in tables.tasks.blobs.owners:
         tables.tasks.blobs.left_owners.add(workflow.serial)
     release_definition(tables, workflow)

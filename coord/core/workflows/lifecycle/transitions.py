@@ -222,7 +222,8 @@ def due_of(workflow: Workflow) -> int:
         if workflow.kept or not workflow.retention_ms:  # without a retention, it is being purged
             return 0
         is_needed = _is_retained(workflow) or blocks_key(workflow)
-        return 0 if is_needed else workflow.ended_ms + workflow.retention_ms
+        until_ms = workflow.extended_until_ms or workflow.ended_ms + workflow.retention_ms
+        return 0 if is_needed else until_ms
     return workflow.deadline_ms if workflow.state in GOES_ON else workflow.revoked_ms
 
 

@@ -184,7 +184,7 @@ def _validate(command: ForkWorkflow, level: int) -> Rejected | None:
 def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected | WorkflowStarted:
     """Start a fork. The same fork again under the same id returns the first one."""
     known = find_workflow(tables, ctx.namespace, command.new_id) if command.new_id else None
-    if known is not None:
+    if known is not None and (not known.extended_until_ms or command.new_id == command.id):
         return _known(known, command)
     source = workflow_here(ctx, tables, command.id)
     if isinstance(source, Rejected):
@@ -429,6 +429,7 @@ def _start(ctx: Context, tables: FlowTables, source: Workflow, command: ForkWork
     name = ctx.name(command.new_id) if command.new_id else free_name(tables, ctx.namespace, wanted)
     start = Start(name, source.input, user_of(ctx))
     start.attributes, start.retention_ms = source.attributes, source.retention_ms
+    start.retention_given = source.retention_given
     start.parts, start.limits, start.trace = source.parts, source.limits, command.trace
     has_changes = command.input is not None or bool(command.definition)
     authors = {*requesters_of(source), *([start.by] if has_changes else [])}

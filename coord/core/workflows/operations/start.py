@@ -26,6 +26,7 @@ from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.creation import check_parent, link_to, trace_of_parent
+from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import serial_of
@@ -34,8 +35,8 @@ from coord.core.tasks.versioning import version_of_parent
 from coord.core.workflows import legacy
 from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.errors import workflow_conflict
+from coord.core.workflows.lifecycle.extending import DEFAULT_RETENTION_MS, holder_of_id
 from coord.core.workflows.lifecycle.instances import (
-    DEFAULT_RETENTION_MS,
     Start,
     check_workflow_room,
     create_workflow,
@@ -50,14 +51,12 @@ from coord.core.workflows.operations.common import (
     id_subject,
     settle_workflow,
     span_of_definition,
-    workflow_here,
 )
 from coord.core.workflows.state.history import user_of
 from coord.core.workflows.state.records import Facts, Stored, Workflow
 from coord.core.workflows.state.tables import (
     FlowTables,
     find_definition,
-    find_workflow,
     flow_tables,
     graph_of,
 )
@@ -136,8 +135,8 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     if refused is not None:
         return refused
     stored = definition_here(ctx, tables, command.definition)
-    known = workflow_here(ctx, tables, command.id) if command.id else None
-    if isinstance(known, Workflow):
+    known = holder_of_id(tables, ctx.namespace, command.id) if command.id else None
+    if known is not None:
         repeated = _known(tables, known, stored, command)
         if not isinstance(repeated, Rejected):
             use_up(ctx, tables.tasks.blobs, command.input)
@@ -163,6 +162,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     start.version = version
     start.trace = command.trace or trace_of_parent(tables.tasks, command.parent)
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
+    start.retention_given = command.retention_ms > 0 and ctx.level >= EXTENSIONS_LEVEL
     workflow = create_workflow(ctx, tables, stored, start)
     take_upload(ctx, tables.tasks.blobs, command.input, workflow.serial, INPUT)
     if command.parent is not None:
@@ -217,7 +217,7 @@ def _version_of_start(ctx: Context, tables: FlowTables, command: StartWorkflow) 
 
 def _continues(state: State, namespace: str, command: StartWorkflow) -> bool:
     """Return whether a running task starts a child, or the workflow exists already."""
-    known = find_workflow(flow_tables(state), namespace, command.id)
+    known = holder_of_id(flow_tables(state), namespace, command.id)
     return command.parent is not None or known is not None
 
 

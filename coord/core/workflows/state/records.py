@@ -257,7 +257,9 @@ class Workflow:
     inputs: tuple[tuple[str, Value], ...] = ()  # that forks have given to nodes, by their names
     requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
     trace: str = ""  # see `coord.core.base.traces`
+    retention_given: bool = False  # by its starter; from level 9 on
     # ---- derived
+    extended_until_ms: int = 0  # see `coord.core.workflows.lifecycle.extending`
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
     mailbox: Mailbox | None = None

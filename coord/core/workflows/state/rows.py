@@ -255,6 +255,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.inputs,
         w.requesters,
         w.trace,
+        w.retention_given,
     )
 
 

@@ -1,0 +1,1 @@
+"""Extended retention: failed runs stay retryable for as long as there is room for them."""

@@ -1,0 +1,146 @@
+"""The domain of extended retention. Its rows are those of `coord.core.tasks.extensions`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sized
+from dataclasses import dataclass
+from typing import Any, Final
+
+from coord.core.base.access import Access, Need, Thing, Verb
+from coord.core.base.bounds import check_range
+from coord.core.base.context import Context
+from coord.core.base.invariants import invariant
+from coord.core.base.limits import Limits
+from coord.core.base.refusal import Rejected
+from coord.core.base.request import Done
+from coord.core.base.table import Table
+from coord.core.base.timers import Timers
+from coord.core.children.state import ChildTables
+from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
+from coord.core.extensions.eviction import has_work, used_bytes, work
+from coord.core.extensions.members import scan_due
+from coord.core.state import State
+from coord.core.tasks.extensions import DISK, EXTENSIONS_LEVEL, MEMORY, Extensions
+from coord.core.tasks.transitions import arm
+from coord.core.workflows.lifecycle import transitions as workflows
+from coord.core.workflows.state.records import TERMINAL
+
+_MAX_BYTES: Final = 1 << 62
+
+
+class ExtensionTables(ChildTables):
+    """The extensions, and the tasks and workflows that have them."""
+
+    __slots__ = ()
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        extensions = self.tasks.extensions
+        return [extensions.rows, extensions.pressure, extensions.evictions]
+
+
+@dataclass(slots=True)
+class EvictRuns:
+    """Evict extended runs until these bytes are freed. Only a leader submits it, because the
+    cluster's quotas depend on its machine."""
+
+    memory_bytes: int
+    disk_bytes: int
+
+
+def _validate(command: EvictRuns, level: int) -> Rejected | None:
+    return check_range("memory_bytes", command.memory_bytes, 0, _MAX_BYTES) or check_range(
+        "disk_bytes", command.disk_bytes, 0, _MAX_BYTES
+    )
+
+
+def _evict_runs(ctx: Context, tables: ExtensionTables, command: EvictRuns) -> Done:
+    extensions = tables.tasks.extensions
+    for scope, size in ((MEMORY, command.memory_bytes), (DISK, command.disk_bytes)):
+        if size and scope in extensions.pools and scope not in extensions.pressure:
+            extensions.pressure.insert(scope, used_bytes(ctx, tables, scope) - size)
+    return Done(ctx.revision)
+
+
+EVICT_RUNS: Final = CommandSpec(
+    EvictRuns,
+    _evict_runs,
+    access=Access("evict runs", (Need(Verb.MANAGE, Thing.CLUSTER),), audited=lambda _: False),
+    validate=_validate,
+)
+
+
+def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> ExtensionTables:
+    return ExtensionTables(parts["workflows"])
+
+
+def _rebuild(ctx: Context, tables: ExtensionTables) -> None:
+    extensions = tables.tasks.extensions
+    for serial, row in extensions.rows.items():
+        extensions.index(serial, row)
+        if row.until_ms and row.queue:
+            task = tables.tasks.tasks[serial]
+            task.extended = True
+            arm(ctx, task)
+        elif row.until_ms:
+            workflow = tables.flows.workflows[serial]
+            workflow.extended_until_ms = row.until_ms
+            workflows.arm(ctx, workflow)
+
+
+def _check(state: State) -> None:
+    tables: ExtensionTables = state.parts["extensions"]
+    extensions, expected = tables.tasks.extensions, Extensions()
+    invariant(
+        state.level >= EXTENSIONS_LEVEL or not extensions.rows.size, "extensions need level 9"
+    )
+    expected.rows = extensions.rows
+    for serial, row in extensions.rows.items():
+        expected.index(serial, row)
+        if row.queue:
+            has_ended = serial in state.tasks and state.tasks[serial].finished
+        else:
+            workflow = tables.flows.workflows.get(serial)
+            has_ended = workflow is not None and workflow.state in TERMINAL
+        invariant(has_ended, "only a finished run can be evicted", serial)
+    invariant(_derived(extensions) == _derived(expected), "indexes of extensions")
+    marked = {task.serial for task in state.tasks.values() if task.extended}
+    marked |= {one.serial for one in tables.flows.workflows.values() if one.extended_until_ms}
+    roots = {serial for serial, row in extensions.rows.items() if not row.owner}
+    invariant(marked == roots, "extended runs are marked", (marked, roots))
+
+
+def _derived(extensions: Extensions) -> object:
+    pools = {at: (list(one.serials), one.tasks, one.size) for at, one in extensions.pools.items()}
+    members = {owner: list(serials) for owner, serials in extensions.members.items()}
+    return pools, members, list(extensions.orphaned), len(extensions.scans)
+
+
+def _size(tables: ExtensionTables) -> int:
+    return tables.tasks.extensions.size
+
+
+def _scans(tables: ExtensionTables) -> Timers:
+    return tables.tasks.extensions.scans
+
+
+def _pressure(tables: ExtensionTables) -> Sized:
+    return tables.tasks.extensions.pressure
+
+
+def _follow(ctx: Context, tables: ExtensionTables) -> None:
+    done = work(ctx, tables, ctx.expiries_left // 2)
+    ctx.expiries_left = max(0, ctx.expiries_left - done)
+
+
+EXTENSIONS: Final = Domain(
+    "extensions",
+    tables=_make_tables,
+    commands=(EVICT_RUNS,),
+    rebuild=_rebuild,
+    check=_check,
+    size=_size,
+    chore=Chore(450, has_work, work),
+    follow=Follow(_pressure, _follow),
+    retention=Retention(_scans, scan_due),
+)
