@@ -67,6 +67,11 @@ class Scope:
 _current: ContextVar[Scope | None] = ContextVar("step", default=None)
 
 
+def inherit_step(step: Scope) -> None:
+    """Treat the current context as part of a step that runs in another one."""
+    _current.set(step)
+
+
 def current_step() -> Scope | None:
     """Return the step or effect that encloses the caller, if there is one."""
     return _current.get()

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import cache
 from typing import Any, TypeVar
 
+from agentnode.replay.scope import current_step, inherit_step
 from coord.testing.transport import InMemoryChannel, Pairs
 from coord.testing.virtual_time import VirtualTime
 from coord.tracing.active import active_tracer
@@ -28,6 +29,9 @@ class ThreadLoop:
         if (tracer := active_tracer()) is not None:  # of the caller's context, keep only its span
             context = context.copy()
             context.run(tracer.current().__enter__)
+        if (step := current_step()) is not None:  # and its step, which a fetch depends on
+            context = context.copy()
+            context.run(inherit_step, step)
         return self._loop.call_soon_threadsafe(callback, *args, context=context)
 
     def create_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:

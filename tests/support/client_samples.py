@@ -591,6 +591,7 @@ async def _(face: Face, cluster: Cluster) -> None:
 @sample("topics.subscribe")
 @sample("topics.fetch")
 @sample("topics.ack")
+@sample("topics.dispatch")
 @sample("topics.nack")
 @sample("topics.extend")
 @sample("topics.reject")
@@ -609,6 +610,7 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert len((await face.call("topics.read", topic, 2)).messages) == 4
     first, second, third, fourth, fifth = await face.call("topics.fetch", topic, "s", 5)
     await face.call("topics.extend", first)
+    assert len(await face.call("topics.dispatch", [(first, TaskSpec(new("queue")))])) == 1
     await face.call("topics.ack", first)
     await face.call("topics.nack", second)
     await face.call("topics.release", third)

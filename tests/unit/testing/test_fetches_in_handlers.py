@@ -1,0 +1,133 @@
+"""A handler that fetches from a subscription applies each recorded outcome to the right message."""
+
+from __future__ import annotations
+
+import pytest
+
+from agentnode import Agent, Context, Result, TaskContext
+from coord.client import Delivery, NewMessage, TaskFailedError
+from coord.testing import LocalCluster, crash_everywhere
+
+
+async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> None:
+    await cluster.client.topics.subscribe("orders", "s", ack_wait_ms=1_000, backoff_ms=600_000)
+    for order in orders:
+        await cluster.client.topics.publish("orders", order)
+    cluster.work(agent)
+
+
+@pytest.mark.parametrize("kind", ["async", "step", "plain", "plain step"])
+async def test_the_order_that_was_charged_is_acknowledged(kind: str) -> None:
+    async def scenario(cluster: LocalCluster) -> None:
+        agent, charged = Agent(), set[bytes]()
+
+        @agent.task(retention_ms=60_000)
+        async def bill(ctx: Context) -> Result[None]:
+            async def fetch() -> list[Delivery]:
+                return await ctx.client.topics.fetch("orders", "s")
+
+            (order,) = await (ctx.step(fetch) if "step" in kind else fetch())
+            await ctx.once(charged.add, order.value, key="charge", repeatable=True)
+            if ctx.attempt == 1:
+                raise ConnectionError
+            await ctx.sleep(5_000)
+            return Result(None, publishes=[NewMessage("bills", order.value)], acks=[order])
+
+        @agent.task(retention_ms=60_000)
+        def plain(ctx: TaskContext) -> Result[None]:
+            def fetch() -> list[Delivery]:
+                return ctx.client.topics.fetch("orders", "s")
+
+            (order,) = ctx.step(fetch) if "step" in kind else fetch()
+            ctx.once(charged.add, order.value, key="charge", repeatable=True)
+            ctx.sleep(5_000)
+            return Result(None, publishes=[NewMessage("bills", order.value)], acks=[order])
+
+        await start(cluster, agent, b"A" if "step" in kind else b"\xff\nA", b"B", b"C")
+        handle = await (plain if "plain" in kind else bill).submit()
+        await handle.result()
+        keys = [one.key for one in await cluster.client.journal.read(handle.task_id)]
+        assert ("fetch 1 from orders for s" in keys) == ("step" not in kind)
+        (billed,) = (await cluster.client.topics.read("bills")).messages
+        assert charged == {billed.value}
+
+    await crash_everywhere(scenario)
+
+
+async def test_a_polling_handler_replays_its_empty_fetches_and_a_large_value() -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def poll(ctx: Context) -> list[int]:
+        rounds = 0
+        while not (found := await ctx.client.topics.fetch("orders", "s")):
+            await ctx.sleep(10_000)
+            rounds += 1
+        await ctx.sleep(60_000)
+        return [rounds, len(found[0].value)]
+
+    async with LocalCluster() as cluster:
+        await start(cluster, agent)
+        handle = await poll.submit()
+        await cluster.advance(25)
+        await cluster.client.topics.publish("orders", b"x" * 1_200_000)
+        assert await handle.result() == [3, 1_200_000]
+        cluster.check_replays()
+
+
+async def test_each_approval_stays_with_its_message_in_a_consume_loop() -> None:
+    agent, decided = Agent(), list[tuple[int, str]]()
+
+    @agent.task()
+    async def review(ctx: Context) -> None:
+        async for order in ctx.client.topics.consume("orders", "s"):
+            verdict = await ctx.wait("verdict")
+            await ctx.step(decided.append, (order.offset, verdict))
+            if verdict == "later":
+                await ctx.client.topics.nack(order)
+
+    async with LocalCluster() as cluster:
+        await start(cluster, agent, b"A", b"B")
+        handle = await review.submit()
+        for verdict in ("later", "yes", "no"):
+            await cluster.advance(10)
+            await handle.signal("verdict", verdict)
+        await cluster.advance(700)
+        assert decided == [(1, "later"), (2, "yes"), (1, "no")]
+        assert (await cluster.client.topics.get("orders")).subscriptions[0].lag == 0
+
+
+async def test_a_task_whose_message_went_to_another_consumer_takes_no_other() -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def bill(ctx: Context) -> Result[None]:
+        found = await ctx.client.topics.fetch("orders", "s")
+        await ctx.sleep(700_000)
+        return Result(None, acks=found)
+
+    async with LocalCluster() as cluster:
+        topics = cluster.client.topics
+        await start(cluster, agent, b"A", b"B")
+        handle = await bill.submit()
+        await cluster.advance(650)
+        await topics.ack(await topics.fetch("orders", "s"))
+        with pytest.raises(TaskFailedError, match="nothing was committed"):
+            await handle.result()
+        assert [one.value for one in await topics.fetch("orders", "s")] == [b"B"]
+
+
+async def test_a_retry_repeats_a_fetch_that_found_nothing() -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def bill(ctx: Context) -> list[int]:
+        found = await ctx.client.topics.fetch("orders", "s")
+        await ctx.publish("orders", "late")
+        offset = found[0].offset
+        await ctx.sleep(5_000)
+        return [ctx.attempt, offset]
+
+    async with LocalCluster() as cluster:
+        await start(cluster, agent)
+        assert await (await bill.submit()).result() == [2, 1]
