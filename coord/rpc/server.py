@@ -19,6 +19,7 @@ import grpc
 import grpc.aio
 from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
+from coord.runtime.evictor import Evictor
 from coord.channels import INSECURE, PortCertificates, add_port
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import BatchCache
@@ -250,6 +251,7 @@ class RpcServer:
         self._parts: list[Part] = [self.watches, self.output, *self.streams, self._driver]
         self._parts += [one for one in self._services if isinstance(one, Part)]
         self._parts.append(self.history)
+        self._parts.append(Evictor(self._state, self.backend.quota, self.leadership, self.proposer))
         if settings.admin_token_hash:
             hashed = settings.admin_token_hash
             self._parts.append(FirstToken(hashed, self._state, self._send_first_token))
