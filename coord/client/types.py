@@ -447,6 +447,10 @@ class QueueInfo:
     """The number of tasks that the cache completed."""
     cache_misses_total: int = 0
     """The number of tasks with `cache_ms` that a worker completed."""
+    evictable_tasks: int = 0
+    """The part of `kept` that belongs to old failed runs, which quotas do not count."""
+    evictable_bytes: int = 0
+    """The same part of `size_bytes`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -670,7 +670,7 @@ class ExplainTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., summary: _Optional[str] = ..., reasons: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ready_in_ms: _Optional[int] = ..., workers: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[_scheduling_pb2.Blocker, _Mapping]]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
-    __slots__ = ("queue", "paused", "ready", "scheduled", "claimed", "submitted_total", "completed_total", "dead_total", "cancelled_total", "lost_leases_total", "retried_total", "dead", "oldest_ready_ms", "kept", "size_bytes", "tombstones", "forgotten_early_total", "quota_tasks", "quota_bytes", "policy", "full_by", "deleting", "retries_per_minute", "paused_by_task_id", "order", "ageing_ms", "speeds", "fairness_charge", "reordering", "placement", "placement_seed", "blocked", "suspended", "cached_results", "cache_hits_total", "cache_misses_total")
+    __slots__ = ("queue", "paused", "ready", "scheduled", "claimed", "submitted_total", "completed_total", "dead_total", "cancelled_total", "lost_leases_total", "retried_total", "dead", "oldest_ready_ms", "kept", "size_bytes", "tombstones", "forgotten_early_total", "quota_tasks", "quota_bytes", "policy", "full_by", "deleting", "retries_per_minute", "paused_by_task_id", "order", "ageing_ms", "speeds", "fairness_charge", "reordering", "placement", "placement_seed", "blocked", "suspended", "cached_results", "cache_hits_total", "cache_misses_total", "evictable_tasks", "evictable_bytes")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -707,6 +707,8 @@ class QueueInfo(_message.Message):
     CACHED_RESULTS_FIELD_NUMBER: _ClassVar[int]
     CACHE_HITS_TOTAL_FIELD_NUMBER: _ClassVar[int]
     CACHE_MISSES_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    EVICTABLE_TASKS_FIELD_NUMBER: _ClassVar[int]
+    EVICTABLE_BYTES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     ready: int
@@ -743,7 +745,9 @@ class QueueInfo(_message.Message):
     cached_results: int
     cache_hits_total: int
     cache_misses_total: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., ready: _Optional[int] = ..., scheduled: _Optional[int] = ..., claimed: _Optional[int] = ..., submitted_total: _Optional[int] = ..., completed_total: _Optional[int] = ..., dead_total: _Optional[int] = ..., cancelled_total: _Optional[int] = ..., lost_leases_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_ready_ms: _Optional[int] = ..., kept: _Optional[int] = ..., size_bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., forgotten_early_total: _Optional[int] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., full_by: _Optional[str] = ..., deleting: bool = ..., retries_per_minute: _Optional[int] = ..., paused_by_task_id: _Optional[str] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., reordering: bool = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., blocked: _Optional[int] = ..., suspended: _Optional[int] = ..., cached_results: _Optional[int] = ..., cache_hits_total: _Optional[int] = ..., cache_misses_total: _Optional[int] = ...) -> None: ...
+    evictable_tasks: int
+    evictable_bytes: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., ready: _Optional[int] = ..., scheduled: _Optional[int] = ..., claimed: _Optional[int] = ..., submitted_total: _Optional[int] = ..., completed_total: _Optional[int] = ..., dead_total: _Optional[int] = ..., cancelled_total: _Optional[int] = ..., lost_leases_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_ready_ms: _Optional[int] = ..., kept: _Optional[int] = ..., size_bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., forgotten_early_total: _Optional[int] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., full_by: _Optional[str] = ..., deleting: bool = ..., retries_per_minute: _Optional[int] = ..., paused_by_task_id: _Optional[str] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., reordering: bool = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., blocked: _Optional[int] = ..., suspended: _Optional[int] = ..., cached_results: _Optional[int] = ..., cache_hits_total: _Optional[int] = ..., cache_misses_total: _Optional[int] = ..., evictable_tasks: _Optional[int] = ..., evictable_bytes: _Optional[int] = ...) -> None: ...
 
 class ClearCacheRequest(_message.Message):
     __slots__ = ("header", "queue", "type", "payload")

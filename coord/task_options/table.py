@@ -23,7 +23,7 @@ OPTIONS: Final = (
     Option(name='schedule_to_start_timeout_ms', type='duration', max=31622400000, level=3, help='Maximum time that the ready task waits for a worker. 0 means no limit.'),
     Option(name='retry_jitter_permille', type='share', max=1000, level=3, help='Random jitter added to each retry delay, in thousandths. 0 means 200, or up to 20%.'),
     Option(name='on_exhausted', type='choice', words=('dead', 'pause', 'ask'), level=3, help='What happens when no attempts are left: the task is dead, or its queue is paused.', metavar='dead|pause', cli_words=('dead', 'pause')),
-    Option(name='retention_ms', type='duration', max=31622400000, in_workflows=False, help='How long to keep the finished task. 0 means 1 hour, or 10 minutes if it completed.'),
+    Option(name='retention_ms', type='duration', max=31622400000, in_workflows=False, help='How long to keep the finished task. 0 means 10 minutes if it completed, 1 hour if it was cancelled, and up to 14 days if it is dead.'),
     Option(name='idempotency_key', type='text', in_workflows=False, stored=False, help='Submitting again with this key returns the original task.', metavar='KEY'),
     Option(name='labels', type='labels', max=32, stored=False, help='Task label; repeatable.', flag='--label', metavar='KEY=VALUE'),
     Option(name='requires', type='conditions', max=16, in_needs=True, help="Require a worker label: ssd, gpu=a100, zone!=eu, 'zone in (a,b)', version>=2.1. Repeatable; all must match.", flag='--require', metavar='CONDITION'),

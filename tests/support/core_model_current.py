@@ -13,6 +13,7 @@ from tests.support.core_model import UNFINISHED, Model, Record
 
 RESULT_MS = 600_000
 KEY_MS = 3_600_000
+DEAD_MS = 14 * 86_400_000
 DROPPED_AT_ONCE = 4
 MAX_LOST_LEASES = 10
 JITTER_PERMILLE = 200
@@ -42,6 +43,8 @@ class CurrentModel(Model):
     def task_ends(self, task: Record) -> list[int]:
         if task["state"] in UNFINISHED:
             return super().task_ends(task)
+        if task.get("spare"):
+            return [task["since"] + DEAD_MS]
         default = RESULT_MS if task["state"] == "COMPLETED" else KEY_MS
         return [task["since"] + (task["retention"] or default)]
 
@@ -67,6 +70,19 @@ class CurrentModel(Model):
         for serial, stone in list(self.stones.items()):
             if stone["until"] <= self.now:
                 del self.stones[serial]
+
+    def task_due(self, task: Record) -> None:
+        if task["state"] == "DEAD" and not task["retention"] and not task.get("spare"):
+            task["spare"], task["key"] = True, ""
+        else:
+            super().task_due(task)
+
+    def evict(self, queue: str) -> None:
+        """Dead tasks past their first hour make room, the oldest first."""
+        own = [task for task in self.tasks.values() if task["queue"] == queue]
+        excess = max(0, len(own) - (self.quotas.get(queue) or len(own)))
+        for serial in sorted(task["serial"] for task in own if task.get("spare"))[:excess]:
+            del self.tasks[serial]
 
     def forget(self, task: Record, *, leave_stone: bool) -> None:
         del self.tasks[task["serial"]]
@@ -100,11 +116,13 @@ class CurrentModel(Model):
                 return ("no", "QUEUE_BEING_DELETED")
             if new and 0 < self.quotas.get(queue, 0) < len(self.counted(queue)) + new:
                 return ("no", "QUOTA_EXCEEDED")
+            if new:
+                self.evict(queue)
         return [self.submit_one(dict(spec)) for spec in specs]
 
     def counted(self, queue: str) -> list[Record]:
         """What a submit finds in its way: completed tasks only if they are not dropped."""
-        own = [task for task in self.tasks.values() if task["queue"] == queue]
+        own = [t for t in self.tasks.values() if t["queue"] == queue and not t.get("spare")]
         if queue in self.dropping:
             return [task for task in own if task["state"] != "COMPLETED"]
         return own
@@ -116,6 +134,7 @@ class CurrentModel(Model):
         original = dict(spec)
         serial, existed = super().submit_one(spec)
         self.tasks[serial]["spec"] = original
+        self.evict(spec["queue"])
         self.drop_surplus(spec["queue"])
         return (serial, existed)
 
@@ -146,10 +165,12 @@ class CurrentModel(Model):
         self.put_back(task, self.now + delay_ms)
 
     def revive(self, task: Record) -> None:
-        task["lost"] = 0
+        task["lost"], task["spare"] = 0, False
         super().revive(task)
 
     def drop_surplus(self, queue: str) -> None:
+        if queue in self.dropping:
+            self.evict(queue)
         for _ in range(DROPPED_AT_ONCE):
             own = [task for task in self.tasks.values() if task["queue"] == queue]
             completed = [task for task in own if task["state"] == "COMPLETED"]

@@ -139,6 +139,7 @@ def test_every_action_is_a_method() -> None:
         "fire schedule",
         "backup schedule",
         "supply",
+        "evict runs",
     }
     assert {spec.access.action for spec in REGISTRY.commands.values()} - methods == internal
 
