@@ -31,6 +31,7 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.coroutines import DurableCall, returns_coroutine
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
+from agentnode.replay.patches import patched
 from coord.client import Client, Published
 from coord.client.shielding import shielded
 
@@ -71,6 +72,11 @@ class AsyncTaskContext(BaseContext):
         self.check_cancelled()
         return await self._credential(roles)
 
+    async def patched(self, name: str) -> bool:
+        """Return whether this run takes the new branch of a code change. See
+        `TaskContext.patched`."""
+        return await patched(self._run, name)
+
     # These are plain functions that return coroutines, so that they see where they are called.
 
     @overload
@@ -92,7 +98,7 @@ class AsyncTaskContext(BaseContext):
         """Run a function as a durable step, whose recorded outcome is returned when the handler
         restarts. Accepts a coroutine function, or a plain function that does not block. Concurrent
         steps finish in the same order on every replay. See `TaskContext.step`."""
-        origin = self._run.origin()
+        origin = self._run.origin(function)
         return self._run.to_await(self._step(origin, function, args, kwargs, key), origin)
 
     @overload

@@ -26,6 +26,7 @@ from agentnode.base.spending import knows_its_step
 from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
+from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord import clock
@@ -134,6 +135,7 @@ class BaseContext:
                 f"a checkpoint can have at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
             )
         self._held.report(checkpoint=data)
+        self._run.checkpoint = checkpoint_mark(data)
         self._tell()
 
     def report_progress(self, fraction: float) -> None:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, Protocol, TypeVar
+from typing import Any, Literal, Protocol, TypeVar
 
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.prerequisites import Prerequisites
@@ -18,6 +18,7 @@ from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_byt
 from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
+from agentnode.replay.marks import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 
@@ -85,6 +86,7 @@ class Handler:
     process: bool = False  # it runs in a separate process
     aliases: tuple[str, ...] = ()  # additional task types that it handles
     durable_output: bool = False
+    source: str = ""  # identifies its source code, if a change to that may park its runs
 
     @property
     def parameters(self) -> int:
@@ -176,9 +178,14 @@ class RegistryForm:
 
 
 class Registry:
-    """A worker's handlers, by task type. See `Agent` for `version`."""
+    """A worker's handlers, by task type. See `Agent` for `version` and `on_change`."""
 
-    def __init__(self, *, version: str | None = "") -> None:
+    def __init__(
+        self, *, version: str | None = "", on_change: Literal["park", "rerun"] = "park"
+    ) -> None:
+        if on_change not in ("park", "rerun"):
+            raise ValueError(f"on_change must be 'park' or 'rerun', not {on_change!r}")
+        self._parks = on_change == "park"
         if not isinstance(version, str | None):
             raise TypeError(f"version must be a string such as '2', not {version!r}")
         self.version = version or ""
@@ -240,6 +247,8 @@ class Registry:
                     f"{other.name!r} and {handler.name!r} both handle tasks of type {name!r}:"
                     " remove the alias"
                 )
+        if self._parks:
+            handler = replace(handler, source=source_mark(handler.function, self.version))
         self._handlers[handler.name] = handler
         self._by_type |= dict.fromkeys(names, handler)
 

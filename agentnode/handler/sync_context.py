@@ -30,6 +30,7 @@ from agentnode.handler.shared_client import SharedBlockingClient, SharedClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
+from agentnode.replay.patches import patched
 from agentnode.replay.threads import BlockingCall
 from coord.client import Published
 from coord.client.sync import Client as BlockingClient
@@ -78,6 +79,15 @@ class TaskContext(BaseContext):
         self.check_cancelled()
         return self._on_loop(self._credential(roles))
 
+    def patched(self, name: str) -> bool:
+        """Return whether this run takes the new branch of a code change: `if ctx.patched("tone"):`.
+
+        The answer is False if code without this call has already taken the run past this point, and
+        True otherwise. It is recorded, and holds for every call with this name until the task ends
+        or calls `restart`.
+        """
+        return self._on_loop(patched(self._run, name))
+
     def step(
         self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
     ) -> _T:
@@ -95,7 +105,7 @@ class TaskContext(BaseContext):
         handler diverges from its recorded history.
         """
         self._check_process()
-        origin = self._run.origin()
+        origin = self._run.origin(function)
         call = step_of(function, args, kwargs, key, origin.inside)
         value: _T = BlockingCall(self._run, call, origin, self._on_loop).step()
         return value

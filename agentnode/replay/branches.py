@@ -28,7 +28,7 @@ HANDLER_THREAD: Final = "task-"
 """The start of the name of a handler's own thread."""
 
 _POOL: Final = "ThreadPoolExecutor"
-_THREAD: Final = "thread"
+THREAD: Final = "thread"  # the hint of every thread but the handler's own
 _CLIENT: Final = "coord."  # its tasks outlive the handler that happened to start them
 
 
@@ -65,6 +65,7 @@ class Origin(NamedTuple):
     scope: Scope | None
     cleanup: bool
     inside: str  # the part of the call's identity that names the enclosing step
+    order: int  # counts the branch's calls of this function, or else those from this site
 
 
 class Branches:
@@ -79,6 +80,9 @@ class Branches:
         self._older_threads: list[threading.Thread] = []
         self._others: dict[asyncio.Task[Any], Branch] = {}
         self._seen: set[tuple[str, str]] = set()
+        self._parents: dict[str, str] = {}  # by hints and their stable parts
+        self._shared: set[str] = set()  # the hints that several branches have had
+        self._orders: dict[tuple[str, str, str], int] = {}
 
     def watch(self, work: Any) -> None:
         """Make the current task the root, which awaits `work`, and follow what it starts."""
@@ -113,6 +117,17 @@ class Branches:
         """True if the handler consists of its root task only."""
         return not self._others and self._root_task is not None
 
+    @property
+    def is_sequential(self) -> bool:
+        """True if no other task is running, and no other thread has made a call."""
+        return not self._others and THREAD not in self._parents
+
+    def tasks(self) -> Iterator[tuple[asyncio.Task[Any], Branch]]:
+        """Yield all branches with their tasks, including the root."""
+        if self._root_task is not None:
+            yield self._root_task, self.root
+        yield from self._others.items()
+
     def __iter__(self) -> Iterator[Branch]:
         return iter(self._others.values())
 
@@ -122,17 +137,22 @@ class Branches:
             return self.root
         return self._others.get(task) or self._add(task, Branch("", self.root, task.get_coro()))
 
-    def origin(self, scope: Scope | None) -> Origin:
+    def origin(self, scope: Scope | None, function: str = "") -> Origin:
         """Return where the current task or thread makes a call."""
         site, callers = call_site()
         cleanup = sys.exception() is not None
         inside = "" if scope is None else scope.slot.scope
         if self._thread:
-            hint = "" if threading.get_ident() == self._thread else _THREAD
-            return Origin(site, callers, hint, scope, cleanup, inside)
-        branch = self._running() if self._others else self.root
-        self._note(branch.hint, outermost_code(site))
-        return Origin(site, callers, branch.hint, scope, cleanup or branch.cleanup, inside)
+            hint = "" if threading.get_ident() == self._thread else THREAD
+            if hint:
+                self._parents[THREAD] = ""
+        else:
+            branch = self._running() if self._others else self.root
+            self._note(branch.hint, outermost_code(site))
+            hint, cleanup = branch.hint, cleanup or branch.cleanup
+        counted = inside, hint, function or site
+        order = self._orders[counted] = self._orders.get(counted, 0) + 1
+        return Origin(site, callers, hint, scope, cleanup, inside, order)
 
     def _running(self) -> Branch:
         try:
@@ -148,7 +168,24 @@ class Branches:
         # The objects of a branch may have changed since, so its plain arguments count too.
         stable, code = stable_part(recorded.branch), outermost_code(recorded.site)
         hint = recorded.branch if stable == stable_part(branch) else stable
-        return recorded.branch == _THREAD or (hint, code) in self._seen
+        return recorded.branch == THREAD or (hint, code) in self._seen
+
+    def is_unrelated(self, recorded: str, branch: str) -> bool:
+        """Return whether a recorded hint is that of a branch of this run which is neither `branch`
+        nor one of its ancestors. Unlike `is_another`, this holds across edits of the code."""
+        if recorded == THREAD:
+            return branch != THREAD
+        lineage = [branch]
+        while lineage[-1] and (parent := self._parents.get(lineage[-1], "")) not in lineage:
+            lineage.append(parent)
+        if recorded in self._parents:
+            return recorded not in lineage
+        stable = stable_part(recorded)
+        return stable in self._parents and stable not in map(stable_part, lineage)
+
+    def is_unique(self, branch: str) -> bool:
+        """Return whether only one branch has this hint, so that its calls have a fixed order."""
+        return branch != THREAD and branch not in self._shared
 
     def _note(self, hint: str, code: str) -> None:
         if (hint, code) not in self._seen:
@@ -174,6 +211,9 @@ class Branches:
             objects = describe(one for name, one in given.items() if name not in shared)
             hint = branch_hint(hint, f"{frame.f_code.co_name}{scalars}", objects)
             self._note(hint, code.layout)
+            if hint in self._parents:
+                self._shared.add(hint)
+            self._parents[hint] = self._parents[stable_part(hint)] = parent.hint
         self._add(task, Branch(hint, parent, work))
 
     def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:

@@ -55,7 +55,7 @@ class Call(NamedTuple):
         function = self.function
         while isinstance(function, functools.partial):
             function = function.func
-        name = str(getattr(function, "__name__", None) or type(function).__name__)
+        name = name_of(function)
         is_own = str(getattr(function, "__module__", "")).startswith("agentnode.")
         return self.identity if self.named and (is_own or name == "<lambda>") else name
 
@@ -84,6 +84,13 @@ class Call(NamedTuple):
         """Return a stored outcome as the declared type. Raises PermanentError if it does not
         fit."""
         return decode_outcome(data, self.returns, self.identity)
+
+
+def name_of(function: object) -> str:
+    """Return the name of a step's function."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    return str(getattr(function, "__name__", None) or type(function).__name__)
 
 
 def step_of(
@@ -178,7 +185,7 @@ def _identity(
     while isinstance(function, functools.partial):
         parts += [function.args, function.keywords]  # type: ignore[list-item]
         function = function.func
-    name = str(getattr(function, "__name__", None) or type(function).__name__)[:200]
+    name = name_of(function)[:200]
     try:
         text = _ENCODERS[fields].encode(parts + context)
     except (TypeError, ValueError, RecursionError) as error:

@@ -24,6 +24,7 @@ from agentnode.errors import (
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
+from agentnode.replay.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.journal import Written, is_without_journal
@@ -65,6 +66,7 @@ class DurableCall:
         self._turn = Turn()
         self._is_replayed = False
         self._outcome = b""
+        self._commits = call.kind is Kind.EFFECT
         self._pending: Pending | None = None
         self._timeouts_at_start: dict[str, timeouts.Timer] = {}
         self._expired_at_start: list[str] = []
@@ -79,6 +81,7 @@ class DurableCall:
 
     async def command(self, send: Send, prepare: Prepare | None = None) -> JournalEntry:
         """Return the entry that a command has written. `prepare` runs before each `send`."""
+        self._commits = True
         self._run.commands.add(ended := asyncio.get_running_loop().create_future())
         try:
             entry: JournalEntry = await self._observe(
@@ -94,7 +97,7 @@ class DurableCall:
     ) -> JournalEntry:
         """Return the entry that says how a wait has ended. `prepare` runs before a wait that is not
         replayed."""
-        scope = self._origin.scope
+        scope, self._commits = self._origin.scope, bool(signals)
         if scope is not None and scope.running:
             raise InsideStepError(
                 f"{scope.call} is still running, and a wait inside it would cut it off: wait in"
@@ -127,26 +130,52 @@ class DurableCall:
             # A parent may leave the block of its timeout before this call learns of it.
             self._timeouts_at_start = timers = timeouts.around(self._branch.parent)
             self._expired_at_start = [at for at, one in timers.items() if one.expired()]
-        found = run.begin(self._call, self._origin)
+        found, visit = run.begin(self._call, self._origin), None
         try:
             if isinstance(found, Slot):
                 self._slot = found
             else:
                 await self._choose(found)
+            visit = run.enter(self._call, self._slot, self._origin, self._commits)
+            if visit is not None:
+                await self._admit(visit)
             if self._slot.cancelled:
                 await self._expect_cancellation()
             recorded = self._slot.failure or run.history.outcome(self._slot)
-            value = await (perform() if recorded is None else self._replay(recorded, read))
+            work = perform() if recorded is None else self._replay(recorded, read)
+            value = await (work if visit is None else self._confirmed(visit, work))
+            run.leave(self._call, self._slot, self._commits)
         except BaseException as error:
             if isinstance(error, asyncio.CancelledError):
+                if visit is not None and visit.rivals and run.guard and run.is_recording:
+                    await run.guard.confirm(visit, None)
                 await self._cancelled(error)
             if run.is_recording and not isinstance(error, GeneratorExit):
                 run.observe(self._call, self._origin, error)
             raise
         finally:
             self._turn.finish()
-            run.end(self._call)
+            run.end(self._call, visit)
         run.observe(self._call, self._origin, self._outcome)
+        return value
+
+    async def _admit(self, visit: Visit) -> None:
+        guard = self._run.guard
+        if guard is not None and guard.must_admit(visit):
+            await guard.admit(visit)
+            self._slot = visit.slot
+
+    async def _confirmed(self, visit: Visit, work: Awaitable[Any]) -> Any:
+        guard = self._run.guard
+        assert guard is not None
+        try:
+            value = await work
+        except Exception:
+            if guard.must_confirm(visit):
+                await guard.confirm(visit, None)
+            raise
+        if guard.must_confirm(visit):
+            await guard.confirm(visit, self._outcome)
         return value
 
     async def _choose(self, request: Request) -> None:
@@ -183,6 +212,7 @@ class DurableCall:
                 if not self._run.is_recording:
                     raise
         await self._turn.wait()
+        self._run.replayed(position)
 
     def _submit_outcome(
         self, items: Sequence[JournalWrite], on_written: Callable[[Written], object]
@@ -289,6 +319,7 @@ class DurableCall:
 
     async def _run_effect(self, repeatable: bool) -> Any:
         effects = self._run.effects
+        self._run.running_effects.add(ended := asyncio.get_running_loop().create_future())
         try:
             announced = await self._announce(repeatable)
             if isinstance(announced, bytes):
@@ -297,6 +328,9 @@ class DurableCall:
         except BaseException as error:
             await self._failed(error)
             raise
+        finally:
+            self._run.running_effects.remove(ended)
+            ended.set_result(None)
         self._outcome, value = effects.outcome_of(self._call, value)
         if announced.intent is not None:
             await shielded(effects.finish_in_ledger(announced.intent, self._outcome))
@@ -410,8 +444,9 @@ class DurableCall:
         if slot.cancelled and slot.failure is not None:
             run.replay_output(slot)
             self._turn = Turn()
-            run.order.add(self._turn, slot.failure.position)
+            run.order.add(self._turn, position := slot.failure.position)
             await self._hold(self._turn)
+            run.replayed(position)
         else:
             await self._record_cancellation()
         run.raising(slot, error)

@@ -51,13 +51,14 @@ class Hints(NamedTuple):
 
     `site` lists the user's frames, outermost first. `branch` stands for the asyncio task or thread.
     `function` stands for the function's code, and `state` for its bound object and captured values.
-    `cleanup` is "x" if an exception was being handled."""
+    `cleanup` is "x" if an exception was being handled. `marks` is the text of its `Marks`."""
 
     site: str = ""
     branch: str = ""
     function: str = ""
     state: str = ""
     cleanup: str = ""
+    marks: str = ""
 
 
 def digest(text: str, chars: int = 6) -> str:
@@ -72,6 +73,7 @@ class Code:
 
     def __init__(self, code: CodeType, module: str) -> None:
         self._code = code
+        self.name = code.co_name
         self.module = module
         self.is_entry_point = f"{module}.".startswith(_ENTRY_POINTS)
         self.is_library = f"{module}.".startswith(_LIBRARIES)

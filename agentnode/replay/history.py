@@ -12,8 +12,17 @@ from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
-from coord.client.journal_types import HINT_MARK, UNOBSERVED_KEY, summary_of
+from coord.client.journal_types import (
+    HINT_MARK,
+    PARKED_KEY,
+    RESOLVED_KEY,
+    UNOBSERVED_KEY,
+    summary_of,
+)
 
+PATH_KEY: Final = f"path{HINT_MARK}path;"
+PATCH_HINT: Final = "patched;"
+_NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
 _OUTCOMES: Final = {
@@ -64,10 +73,13 @@ class History:
         self.slots: dict[Address, Slot] = {}
         self.identities: set[str] = set()  # of the slots
         self.unfinished_effects: set[str] = set()
+        self.begun_effects: list[JournalEntry] = []  # earlier runs may have made them happen
         self.signals: dict[str, deque[JournalEntry]] = {}  # not taken yet, by name
         self.failures: dict[str, Slot] = {}  # those that count, by the key of their entry
         self.restart: JournalEntry | None = None  # it holds the input from `ctx.restart`
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
+        self.notes: list[JournalEntry] = []  # about changed code: see `agentnode.replay.past`
+        self.patches: dict[str, bool] = {}
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
         self.last_success = 0  # the position of the last step, effect or signal
@@ -77,6 +89,7 @@ class History:
 
     def load(self, entries: Sequence[JournalEntry]) -> None:
         """Index the journal that earlier runs have left."""
+        self.begun_effects = [one for one in entries if one.state is JournalState.EFFECT_BEGUN]
         noted, late = _effects_with_notes(entries), _effects_that_ended_late(entries)
         for entry in entries:
             last_success = self.last_success
@@ -101,6 +114,10 @@ class History:
             self.unfinished_effects.add(key)
         elif key == _RESTART:
             self.restart = entry
+        elif key.startswith(_NOTES):
+            self.notes.append(entry)
+        elif entry.hint == PATCH_HINT:
+            self.patches[entry.key] = json.loads(entry.outcome)
         elif key.startswith(_DROP):
             self._drop(entry.number, **json.loads(entry.outcome))
         elif state in _OUTCOMES and not key.startswith(UNOBSERVED_KEY):
@@ -201,6 +218,8 @@ class History:
             signal = self.outcomes[Kind.WAIT, source].entry
             self.outcomes[Kind.WAIT, key] = Recorded(entry.number, signal)
             self.last_success = entry.number
+        elif note is Note.PENDING:
+            slot.pending_at = entry.number
         else:
             if slot.failure is not None:
                 del self.failures[slot.failure.entry.stored_key]

@@ -28,7 +28,7 @@ def groups_of(address: Address) -> tuple[Hashable, ...]:
     who = address.kind, address.named, address.identity
     if address.named:
         return (who,)
-    site, branch, function, state, _ = address.hints
+    site, branch, function, state, _, _ = address.hints
     return (
         (who, site, branch, function, state),
         (who, branch, function, state),
@@ -169,7 +169,8 @@ class Matcher:
         """Take a slot that order has selected. If its failure was dropped, the call takes over only
         its count, which names the scope of nested calls, and is recorded under its own hints."""
         call, address, _ = request
-        if not slot.dropped or self._observed_at(slot) or slot.address.hints == address.hints:
+        is_same = slot.address.hints[:-1] == address.hints[:-1]
+        if not slot.dropped or self._observed_at(slot) or is_same:
             return self._take(call, slot)
         slot.taken = True
         counts = (*address.counts[:-1], slot.address.counts[-1])

@@ -55,7 +55,7 @@ class Order:
 
     def __init__(self, branches: Branches) -> None:
         self._branches = branches
-        self._turns: list[tuple[int, int, Turn]] = []
+        self._turns: list[tuple[float, int, Turn]] = []
         self._numbers = itertools.count()
         self._first: list[Callable[[], None]] = []
         self._last: list[Turn] = []
@@ -80,7 +80,7 @@ class Order:
         """True if several branches have yet to react to an outcome."""
         return self.is_open and not self._branches.alone and (self._running or bool(self._turns))
 
-    def add(self, turn: Turn, position: int) -> None:
+    def add(self, turn: Turn, position: float) -> None:
         """Release the turn when it has the lowest position."""
         if turn.done:
             return

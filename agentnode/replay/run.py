@@ -19,7 +19,10 @@ from agentnode.base.outcome import (
     Done,
     Failed,
     Outcome,
+    Restarted,
     Suspended,
+    Unhandled,
+    bounded,
     from_exception,
     give_up_locks,
 )
@@ -35,21 +38,25 @@ from agentnode.errors import (
 )
 from agentnode.replay import failures, timeouts
 from agentnode.replay.branches import Branches, Origin
-from agentnode.replay.calls import Call, Kind, has_changed_arguments
+from agentnode.replay.calls import Call, Kind, has_changed_arguments, name_of
+from agentnode.replay.comparison import Visit
 from agentnode.replay.effects import Effects
+from agentnode.replay.guard import Guard
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
-from agentnode.replay.matching import Matcher, Request
+from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
+from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
+from agentnode.replay.past import CHILD
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
 from coord import clock
-from coord.client.journal_types import JournalCall, split_key
+from coord.client.journal_types import JournalCall, is_discarded, split_key
 
 _NO_HINTS: Final = Hints()
 
@@ -62,6 +69,10 @@ class _Unwinding(asyncio.CancelledError, TaskSuspended):
     """The suspension of a coroutine. As a cancellation, it cannot become a result of `gather`."""
 
 
+def _is_child(call: Call) -> bool:
+    return call.internal and not call.named and call.identity.startswith(CHILD)
+
+
 class _Raised(NamedTuple):
     error: BaseException
     key: str  # of its entry
@@ -69,9 +80,11 @@ class _Raised(NamedTuple):
 
 class Run:
     """The state that all durable calls of one run share. `origin`, `begin` and `end` work in any
-    thread. Everything else belongs to the event loop."""
+    thread. Everything else belongs to the event loop.
 
-    def __init__(self, held: HeldTask, services: ContextServices) -> None:
+    `source` is the handler's `source_mark`. Without one, changed calls run again."""
+
+    def __init__(self, held: HeldTask, services: ContextServices, source: str = "") -> None:
         self.held = held
         self.services = services
         self.history = History()
@@ -97,6 +110,13 @@ class Run:
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
+        # ---- for the detection of changed code
+        self.source = self._new_source = source if held.claim.feature_level >= WAITS_LEVEL else ""
+        self.guard: Guard | None = None
+        self.checkpoint = checkpoint_mark(held.claim.checkpoint)
+        self.has_uncommitted_steps = False
+        self.running_effects: set[asyncio.Future[None]] = set()
+        self.replayed_to = 0  # the highest position whose outcome the handler has seen again
         # ---- for `agentnode.handler.messages`
         self.has_received = False
         self.observed: set[str] = set()  # the keys of the waits whose ends the handler has seen
@@ -123,7 +143,7 @@ class Run:
 
     async def load(self, *, durable_output: bool = False) -> None:
         """Read the journal. This comes before the handler, whose timeouts it might exceed."""
-        entries = await self.journal.load()
+        entries = [entry for entry in await self.journal.load() if not is_discarded(entry)]
         segments = list(filter(is_output, entries))
         if durable_output or segments:  # output that has begun as durable stays so
             self.output = DurableOutput(self.held, self.services, self._is_sequential)
@@ -131,6 +151,13 @@ class Run:
             await self.output.load(segments)
             entries = [entry for entry in entries if not is_output(entry)]
         self.history.load(entries)
+        await self._drop_failures_of_ended_attempt()
+        if self.source and self.history.slots:
+            self.guard = Guard(self, entries)
+            if self.guard.past.source == self.source:
+                self._new_source = ""
+
+    async def _drop_failures_of_ended_attempt(self) -> None:
         newest = next(reversed(self.history.failures.values()), None)
         if newest is None or newest.failure is None:
             return
@@ -174,6 +201,10 @@ class Run:
             if self.held_back is not None:
                 await self.held_back.wait()
             self.close()
+            has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
+            if self.guard is not None and (why := await self.guard.finish(has_result)):
+                give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
+                return Unhandled(bounded(why), changed=True)
             if self._suspended_for is not None:
                 # The worker drops a result with a warning, because it no longer has the lease.
                 return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
@@ -232,10 +263,11 @@ class Run:
 
     # ---- calls
 
-    def origin(self) -> Origin:
-        """Return where the current call is made."""
+    def origin(self, function: object = None) -> Origin:
+        """Return where the current call is made. A step passes its function."""
         scope = current_step()
-        return self.branches.origin(scope if scope is not None and scope.owner is self else None)
+        own = scope if scope is not None and scope.owner is self else None
+        return self.branches.origin(own, "" if function is None else name_of(function))
 
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
         """Return a call of an async handler, and note it if a thread has made it."""
@@ -261,7 +293,9 @@ class Run:
             described = ("", "")
             if call.function is not None:
                 described = self._describer.function(call.function, call.args)
-            hints = Hints(origin.site, origin.branch, *described, "x" if origin.cleanup else "")
+            marks = self._marks(origin) if self.source and call.kind is Kind.STEP else ""
+            cleanup = "x" if origin.cleanup else ""
+            hints = Hints(origin.site, origin.branch, *described, cleanup, marks)
         is_exclusive = call.kind is not Kind.WAIT and (call.named or self.in_threads)
         with self._lock:
             if is_exclusive and (call.kind, call.identity) in self._exclusive:
@@ -278,6 +312,34 @@ class Run:
         self.order.activity()
         return found
 
+    def _marks(self, origin: Origin) -> str:
+        order = "" if self.in_threads or self.branches.alone else str(origin.order)
+        if not (order or origin.inside or self.checkpoint or self._new_source):
+            return ""
+        return str(Marks(order, scope_mark(origin.inside), self.checkpoint, self._new_source))
+
+    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit | None:
+        """Note that a call has got its slot. Return what the guard needs, if there is one."""
+        if self.guard is None and not (origin.cleanup and self.source):
+            return None
+        with self._lock:
+            self.guard = self.guard or Guard(self, ())
+            return self.guard.enter(call, slot, origin, commits or _is_child(call))
+
+    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
+        """Note that the handler observes the outcome of a call."""
+        if self._new_source and marks_in(slot.address.hints.marks).source == self.source:
+            self._new_source = ""
+        if commits or (call.internal and _is_child(call)):
+            self.has_uncommitted_steps = False
+        elif call.kind is Kind.STEP and not call.named:
+            self.has_uncommitted_steps = bool(self.source)
+
+    def replayed(self, position: int) -> None:
+        """Note that the handler observes a recorded outcome."""
+        if self.replayed_to < position <= self.journal.inherited:
+            self.replayed_to = position
+
     @property
     def has_calls(self) -> bool:
         """True while a call is open."""
@@ -291,9 +353,11 @@ class Run:
             except ReplayError as error:
                 self.break_with(error)
 
-    def end(self, call: Call) -> None:
+    def end(self, call: Call, visit: Visit | None) -> None:
         """Close a call."""
         with self._lock:
+            if visit is not None and self.guard is not None:
+                self.guard.leave(visit)
             self._open -= 1
             self._exclusive.discard((call.kind, call.identity))
             self._active_s = clock.now_s()
@@ -403,10 +467,30 @@ class Run:
         self._broken = self._broken or error
         raise error
 
+    async def park(self, origin: Origin) -> None:
+        """Unwind the handler as a suspension does. Running effects end first, or their outcomes
+        would be lost."""
+        try:
+            while self.running_effects and origin.scope is None and self.is_recording:
+                await asyncio.wait(self.running_effects)
+        finally:
+            if self._suspended_for is None and not self.has_ended:
+                self._suspended_for = "code that can continue it"
+                self._stop(self.suspension)
+                asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
+        raise self.suspension()
+
+    def _unwind_unless_ended(self) -> None:
+        if not self.has_ended:
+            self._unwind()
+
     # ---- suspension: the methods of `waits.Handler`
 
     async def drained(self) -> None:
         await self.order.drained()
+        with contextlib.suppress(TaskSuspended):  # parking has ended the waits
+            while self.guard is not None and await self.guard.admit_waits():
+                await self.order.drained()
 
     async def flush_output(self) -> None:
         if self.output is not None:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import Hints, digest
+from agentnode.replay.marks import SEPARATOR
 from coord.client.journal_types import HINT_MARK
 
 _MAX_IDENTITY_CHARS: Final = 180  # leaves space for the hints, even in four-byte characters
@@ -29,6 +30,7 @@ class Note(StrEnum):
     CANCELLED = "cancelled"
     ABSORBED = "absorbed"  # the function was cancelled, but returned or raised something else
     DEADLINE = "deadline"  # of a wait that overlaps other calls
+    PENDING = "pending"  # the wait has begun, and the cluster would not tell the next worker
     ENDED = "ended"  # marks the moment at which an effect ended, if it overlapped other calls
     SIGNAL = "signal"  # the wait received the signal that a cancelled wait had taken
     RETURNED = "returned"  # the wait took a message that no call observed, and sent it back
@@ -50,12 +52,17 @@ class Address(NamedTuple):
         count = self.counts[-1]
         return self.identity if count == 1 else f"{self.identity}#{count}"
 
+    @property
+    def scope(self) -> str:
+        """The name of the call within its task, which does not depend on hints."""
+        return f"{self.kind} {self.identity if self.named else self.label}"
+
     def key(self, note: Note = Note.NONE, token: int = 0) -> str:
         """Return the key of an entry about this call. A call whose failure was dropped may fail
         again, so such notes include the fencing `token`."""
         shown = f"{self.label} ({note})" if note else self.label
         fields = note, str(token or ""), self.kind, "01"[self.named], _listed(self.counts)
-        return shown + HINT_MARK + ";".join(fields + self.hints)
+        return shown + HINT_MARK + ";".join(fields + self.hints[:-1]) + self.hints.marks
 
 
 @functools.lru_cache(64)
@@ -76,7 +83,8 @@ def address_in(key: str) -> tuple[Address, Note] | None:
     if not mark:
         return None
     try:
-        text, _, kind, named, listed, *hints = hint.split(";")
+        hint, separator, marks = hint.partition(SEPARATOR)
+        text, _, kind, named, listed, *hints = *hint.split(";"), separator + marks
         note, counts = Note(text), tuple(map(int, listed.split(",")))
         label = shown.removesuffix(f" ({note})") if note else shown
         identity = label if counts[-1] == 1 else label.removesuffix(f"#{counts[-1]}")
@@ -104,6 +112,7 @@ class Slot:
         "dropped",
         "failure",
         "key",
+        "pending_at",
         "taken",
     )
 
@@ -115,10 +124,10 @@ class Slot:
         self.absorbs = 0  # so many cancellations came before its outcome or failure
         self.dropped = False  # an earlier failure no longer counts
         self.deadline_ms: int | None = None  # of a wait, in cluster time
+        self.pending_at = 0  # the position of the note that a wait has begun
         self.taken = False  # by a call of this run
 
     @property
     def scope(self) -> str:
         """The part of their identity that calls inside this one share."""
-        address = self.address
-        return f"{address.kind} {address.identity if address.named else address.label}"
+        return self.address.scope

@@ -11,7 +11,8 @@ from typing import Any
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import SideEffectNotDoneError, TaskCancelledError
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call
+from agentnode.replay.calls import Call, Kind
+from agentnode.replay.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.run import Run, Send
@@ -48,29 +49,53 @@ class BlockingCall:
     def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
         run, call = self._run, self._call
         run.check()
-        found = run.begin(call, self._origin)
+        found, visit = run.begin(call, self._origin), None
+        commits = as_entry or call.kind is Kind.EFFECT
         try:
             if (gate := run.held_back) is not None:
                 self._on_loop(gate.wait())
             run.check()
             self._slot = found if isinstance(found, Slot) else run.choose(found)
-            outcome, value = self._replay(as_entry) or perform()
+            visit = run.enter(call, self._slot, self._origin, commits)
+            if visit is None:
+                outcome, value = self._replay(as_entry) or perform()
+            else:
+                outcome, value = self._guarded(visit, lambda: self._replay(as_entry) or perform())
+            run.leave(call, self._slot, commits)
         except Exception as error:
             if run.is_recording:
                 run.observe(call, self._origin, error)
             raise
         finally:
-            run.end(call)
+            run.end(call, visit)
         run.observe(call, self._origin, outcome)
         return value
+
+    def _guarded(self, visit: Visit, work: Callable[[], tuple[bytes, Any]]) -> tuple[bytes, Any]:
+        guard = self._run.guard
+        assert guard is not None
+        if guard.must_admit(visit):
+            self._on_loop(guard.admit(visit))
+            self._slot = visit.slot
+        try:
+            outcome, value = work()
+        except Exception:
+            if guard.must_confirm(visit):
+                self._on_loop(guard.confirm(visit, None))
+            raise
+        if guard.must_confirm(visit):
+            self._on_loop(guard.confirm(visit, outcome))
+        return outcome, value
 
     def _replay(self, as_entry: bool) -> tuple[bytes, Any] | None:
         if self._slot.failure is not None and not self._slot.cancelled:
             self._run.replay_output(self._slot)
+            self._run.replayed(self._slot.failure.position)
             raise self._run.replayed_failure(self._call, self._slot)
         if (recorded := self._run.history.outcome(self._slot)) is None:
             return None
         self._run.replay_output(self._slot)
+        self._run.replayed(recorded.position)
         entry = recorded.entry
         return entry.outcome, entry if as_entry else self._call.decode(entry.outcome)
 

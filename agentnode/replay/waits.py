@@ -100,8 +100,15 @@ class Pending:
         return self.signals[0][len(MAILBOX_SIGNAL) :] if is_one else ""
 
 
+def _is_like_a_sleep(wait: Pending) -> bool:
+    """Return whether a wait can resume its task with nothing to show that it was for a signal."""
+    return wait.slot.address.named and (wait.deadline_ms is not None or bool(wait.mailbox))
+
+
 class Handler(Protocol):
     """What the waits need to know about the handler."""
+
+    has_uncommitted_steps: bool
 
     async def drained(self) -> None:
         """Return when it has reacted to all outcomes so far."""
@@ -147,6 +154,7 @@ class Waits:
         self._changed = asyncio.Event()
         self._polled_s = -math.inf
         self._since_s = 0.0
+        self._noted: Pending | None = None
         self._warned: set[str] = set()
         self.cancelling = 0  # waits whose cancellation is being recorded
 
@@ -372,10 +380,22 @@ class Waits:
             for wait in self._pending
             if wait.deadline_ms is not None and wait.slot.deadline_ms is None
         ]
-        await asyncio.gather(*notes)
+        await asyncio.gather(*notes, *self._note_pending())
 
-    async def _note(self, slot: Slot, note: Note, content: bytes) -> None:
-        item = JournalWrite(JournalState.STEP, slot.address.key(note), content)
+    def _note_pending(self) -> list[Awaitable[None]]:
+        """Record that a wait for a signal is pending, which commits the run to its steps."""
+        if not self._handler.has_uncommitted_steps or self._noted in self._pending:
+            return []
+        # The newest wait tends to last longest. Among equal ones, the first must replay first.
+        newest = next((one.signals for one in reversed(self._pending) if one.signals), None)
+        wait = self._noted = next((one for one in self._pending if one.signals == newest), None)
+        if wait is None or wait.slot.pending_at > self._history.last_failed_attempt:
+            return []
+        content = json.dumps(list(wait.signals)).encode()
+        return [self._note(wait.slot, Note.PENDING, content, self._held.claim.fencing_token)]
+
+    async def _note(self, slot: Slot, note: Note, content: bytes, token: int = 0) -> None:
+        item = JournalWrite(JournalState.STEP, slot.address.key(note, token), content)
         position, entry = (await self._journal.write_in_order(item)).recorded
         self._history.learn(entry._replace(number=position))
 
@@ -424,6 +444,9 @@ class Waits:
             await self._flush()
             if await self._read_signals() or self._changed.is_set():
                 return
+        elif _is_like_a_sleep(waits[0]) and (notes := self._note_pending()):
+            await asyncio.gather(*notes)
+            return
         if not self._handler.hold_calls(len(waits)):
             return
         waits_for = None

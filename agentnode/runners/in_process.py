@@ -150,7 +150,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     process, own_task = os.getpid(), asyncio.current_task()
     assert own_task is not None
     held.on_cancel(own_task.cancel)
-    run = Run(held, services)
+    run = Run(held, services, handler.source)
     outcome: Outcome
     try:
         context = AsyncTaskContext(held, services, run)
@@ -197,7 +197,7 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
 
 
 async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
-    run = Run(held, services)
+    run = Run(held, services, handler.source)
     try:
         await run.load(durable_output=handler.durable_output)
         given = await _input(handler, run)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from os import PathLike
-from typing import Any, Concatenate, Unpack, overload
+from typing import Any, Concatenate, Literal, Unpack, overload
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
@@ -41,10 +41,19 @@ class Agent:
     Start a worker for them with `agentnode run MODULE`. `queue` is the default queue for the
     agent's tasks. With a `version`, each run stays on workers of the version that started it; see
     docs/guides/deploying.md.
+
+    A run is parked if new code changes a step that the outside world may have acted on. With
+    `on_change="rerun"`, such a step runs again instead.
     """
 
-    def __init__(self, *, queue: str = "default", version: str | None = "") -> None:
-        self.registry = Registry(version=version)
+    def __init__(
+        self,
+        *,
+        queue: str = "default",
+        version: str | None = "",
+        on_change: Literal["park", "rerun"] = "park",
+    ) -> None:
+        self.registry = Registry(version=version, on_change=on_change)
         self._queue = queue
         self._connections = Connections()
 

@@ -1,0 +1,180 @@
+"""Which recorded outcomes a call should have taken, and which of them it corresponds to."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from agentnode.replay.branches import THREAD, Branches, Origin
+from agentnode.replay.calls import Call, Kind
+from agentnode.replay.hints import outermost_code, stable_part
+from agentnode.replay.history import History
+from agentnode.replay.marks import scope_mark
+from agentnode.replay.past import Fact, Past, function_of
+from agentnode.replay.slots import Slot
+
+
+@dataclass(slots=True, eq=False)
+class Visit:
+    """A call of this run, while it is compared with the past."""
+
+    call: Call
+    slot: Slot
+    origin: Origin
+    commits: bool
+    recorded_at: float  # infinite if the journal has no outcome for it
+    is_new: bool  # it is not on the recorded path
+    passed: float  # how far its branch had come when it began
+    rivals: list[Fact] = field(default_factory=list)  # its outcome must be that of one of these
+    skipped: list[Fact] = field(default_factory=list)  # it ran although these were not taken
+
+    @property
+    def scope(self) -> str:
+        return scope_mark(self.origin.inside)
+
+    @property
+    def function(self) -> str:
+        """The name under which it is compared, or "" if it is not."""
+        is_compared = self.call.kind is Kind.STEP and not self.call.named
+        return function_of(self.slot.address) if is_compared else ""
+
+    def __str__(self) -> str:
+        origin = self.origin
+        number = f" (call {origin.order})" if origin.order > 1 and not self.commits else ""
+        return f"{self.call}{number}" + (f" in {origin.callers[0].name}" if origin.callers else "")
+
+
+class Comparison:
+    """How far one run has followed the past."""
+
+    def __init__(self, past: Past, history: History, branches: Branches, source: str) -> None:
+        self._past = past
+        self._history = history
+        self._branches = branches
+        self._source = source
+        self._passed: dict[str, float] = {}  # the position of the last commitment, by branch
+        self._furthest = 0.0
+        self._has_caught_up = not past.horizon
+        self._decisions = list(reversed(past.decisions.items()))
+        self._reached: set[str] = set()  # waits
+        self._outer_codes: dict[str, set[str]] = defaultdict(set)  # outside steps, by branch
+        for address in history.slots:
+            if address.kind is Kind.WAIT:
+                self._note_outer_code(address.hints.branch, address.hints.site)
+
+    def begin(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
+        """Note that a call has got its slot."""
+        past, recorded = self._past, slot.failure or self._history.outcome(slot)
+        if call.kind is Kind.WAIT:
+            self._reached.add(slot.scope)
+            if commits and recorded is None and past.pending and self._is_pending(slot):
+                past.commitments[slot.scope] = past.horizon
+        elif recorded is not None and origin.scope is None:
+            self._note_outer_code(slot.address.hints.branch, slot.address.hints.site)
+        is_known = recorded is not None or slot.dropped or slot.scope in past.commitments
+        is_new = not is_known or slot.scope in past.off_path
+        position = math.inf if recorded is None else recorded.position
+        return Visit(call, slot, origin, commits, position, is_new, self._progress(origin.branch))
+
+    def _is_pending(self, slot: Slot) -> bool:
+        """Of several concurrent waits, the journal notes only one."""
+        return slot.scope in self._past.pending or not self._branches.is_sequential
+
+    def end(self, visit: Visit) -> None:
+        """Note that the handler observes the end of a call."""
+        past, call, branch = self._past, visit.slot.scope, visit.origin.branch
+        position: float = past.commitments.get(call, 0)
+        if past.finish_line < visit.recorded_at < math.inf:  # it may enclose the last commitment
+            position = visit.recorded_at
+        if not position or visit.is_new or call in past.inserted:
+            return
+        while self._decisions and self._decisions[-1][0] in self._reached:
+            self._decisions.pop()
+        if self._decisions and self._decisions[-1][1] < position:
+            return  # the code has moved it ahead of a wait
+        self._passed[branch] = max(self._passed.get(branch, 0), position)
+        self._furthest = max(self._furthest, position)
+        self._progress(branch)
+
+    def _progress(self, branch: str) -> float:
+        """Return the position up to which a branch has left the past behind."""
+        if not self._has_caught_up and self._branches.is_sequential:
+            self._has_caught_up = 0 < self._furthest >= self._past.finish_line
+            return math.inf if self._has_caught_up else 0
+        return math.inf if self._has_caught_up else self._passed.get(branch, 0)
+
+    # ---- what is missing
+
+    def missed(self, visit: Visit, until: float = math.inf) -> list[Fact]:
+        """Return the outcomes up to the horizon that the branch of a call has yet to take."""
+        if visit.passed == math.inf:
+            return []
+        facts = self._past.open_facts(visit.scope, min(until, self._past.horizon))
+        return [fact for fact in facts if self._is_expected(fact, visit)]
+
+    def _is_expected(self, fact: Fact, visit: Visit) -> bool:
+        if self.is_foreign(fact, visit):
+            return False
+        passed = visit.passed
+        if not self.is_own(fact, visit):
+            passed = self._passed.get(fact.slot.address.hints.branch, 0)
+        if fact.position <= passed or (fact.is_optional and not self.is_edited(fact, visit)):
+            return False
+        return bool(fact.source) or not self._may_be_nested(fact, visit)
+
+    def is_foreign(self, fact: Fact, visit: Visit) -> bool:
+        """Return whether an outcome belongs to another branch of this run."""
+        return self._branches.is_unrelated(fact.slot.address.hints.branch, visit.origin.branch)
+
+    @staticmethod
+    def is_own(fact: Fact, visit: Visit) -> bool:
+        """Return whether a branch with the same function and plain arguments recorded it."""
+        return stable_part(fact.slot.address.hints.branch) == stable_part(visit.origin.branch)
+
+    def is_edited(self, fact: Fact, visit: Visit) -> bool:
+        """Return whether the function of the call's branch was edited since the outcome."""
+        recorded, own = fact.slot.address.hints.site, visit.origin.site
+        differs = outermost_code(recorded) != outermost_code(own)
+        return differs and visit.origin.branch != THREAD and self.is_own(fact, visit)
+
+    def is_same_code(self, fact: Fact, visit: Visit) -> bool:
+        """Return whether the same line of the same program makes the call."""
+        recorded = fact.slot.address.hints
+        is_same_function = recorded.function == visit.slot.address.hints.function
+        is_same_line = is_same_function and recorded.site == visit.origin.site
+        return is_same_line and fact.source in ("", self._source)
+
+    def _may_be_nested(self, fact: Fact, visit: Visit) -> bool:
+        """Release 0.3.0 did not mark the steps inside other steps, which a replay never takes."""
+        hints, own = fact.slot.address.hints, outermost_code(visit.origin.site)
+        code = outermost_code(hints.site)
+        if code == own:
+            return False
+        if outer := self._outer_codes.get(stable_part(hints.branch)):
+            return code not in outer
+        return visit.call.named or own in self._recorded_codes
+
+    def _note_outer_code(self, branch: str, site: str) -> None:
+        if site:
+            self._outer_codes[stable_part(branch)].add(outermost_code(site))
+
+    @cached_property
+    def _recorded_codes(self) -> set[str]:
+        return {outermost_code(one.slot.address.hints.site) for one in self._past.facts.values()}
+
+    # ---- what corresponds
+
+    def counterparts(self, visit: Visit, facts: Sequence[Fact]) -> list[Fact]:
+        """Return the outcomes that a changed call may have had, judging by the order of calls. That
+        is one if the order is known, and none if the call had not finished."""
+        own = [fact for fact in facts if self.is_own(fact, visit)] or list(facts)
+        branch = visit.origin.branch
+        is_one_branch = len({fact.slot.address.hints.branch for fact in own}) == 1
+        if not is_one_branch or not self._branches.is_unique(branch):
+            return own
+        if own[0].marks.order:
+            return [fact for fact in own if fact.marks.order == str(visit.origin.order)]
+        return own[:1] if own[0].source or self._branches.is_sequential else own

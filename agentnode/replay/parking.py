@@ -1,0 +1,119 @@
+"""The note with which a worker parks a run: why, and what each choice of an operator would do.
+
+`coord task resolve` shows it, and the next replay follows the operator's answer."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.replay.calls import Kind
+from agentnode.replay.comparison import Visit
+from agentnode.replay.history import History
+from agentnode.replay.past import APPROVAL, WAITS, Fact, Past, call_of, is_commitment
+from agentnode.replay.slots import Address, Note
+
+# The calls that follow up on a child, a request or a message, none of which a rerun undoes.
+_FOLLOW_UP: Final = re.compile(
+    r"(step|wait) (child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+$|\$(reply|mailbox):)"
+)
+
+
+class Change(NamedTuple):
+    """A difference between a replay and the past, which begins at the outcome `first`. `calls` are
+    the new calls, each with the outcome that it would get, if any."""
+
+    reason: str
+    first: Fact
+    calls: Sequence[tuple[Visit, Fact | None]]
+
+
+def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: str) -> Change:
+    """Describe a call that differs from a recorded one."""
+    paired = counterparts[0] if len(counterparts) == 1 else None
+    reason = f"{visit} {how} than in entry {(paired or first).position}"
+    if len(counterparts) > 1:
+        reason += (
+            f". --keep cannot tell which of {len(counterparts)} concurrent calls it corresponds to"
+        )
+    return Change(reason, first, [(visit, paired)])
+
+
+def replaced_steps(added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
+    """Describe new steps that ran while recorded ones did not. Functions with the same body are
+    paired first, and the others in order."""
+    left, pairs = list(skipped), dict[Visit, Fact]()
+    for by_body in True, False:
+        for visit in added:
+            body = visit.slot.address.hints.function
+            fits = [one for one in left if not by_body or one.slot.address.hints.function == body]
+            if fits and visit not in pairs:
+                pairs[visit] = fits[0]
+                left.remove(fits[0])
+    reason = (
+        f"{added[0]} is new, and step {skipped[0].function!r} of entry {skipped[0].position} was"
+        " skipped"
+    )
+    return Change(reason, skipped[0], [(visit, pairs.get(visit)) for visit in added])
+
+
+def note_of(change: Change, past: Past, history: History, source: str) -> dict[str, Any]:
+    """Return the content of the note."""
+    pairs = [(visit, fact) for visit, fact in change.calls if fact is not None]
+    paired = {fact for _, fact in pairs}
+    later = past.open_facts(change.first.marks.scope, past.horizon)
+    return {
+        "reason": change.reason,
+        "pairs": [{"call": str(visit), "recorded": fact.position} for visit, fact in pairs],
+        "later": [fact.position for fact in later if fact not in paired],
+        **_rerun(change.first.position, past, history),
+        # The rest is for the replay after --keep.
+        "source": source,
+        "renamed": {visit.function or visit.slot.scope: fact.function for visit, fact in pairs},
+        "added": [visit.slot.scope for visit, fact in change.calls if fact is None],
+    }
+
+
+def _rerun(start: int, past: Past, history: History) -> dict[str, Any]:
+    """Return what a rerun from a position discards, and the commitments that it passes."""
+    taken = {slot.scope for slot in history.slots.values() if slot.taken and not slot.failure}
+    about = [(entry, *call_of(entry)) for entry in past.entries]
+    repeated, passed = {call for call in past.pending if not _FOLLOW_UP.match(call)}, {}
+    signals = {name for name, unread in history.signals.items() if unread}
+    for entry, call, address, note in about:
+        if note is Note.PENDING and call in repeated:
+            signals.update(json.loads(entry.outcome))
+        if entry.number < start or (entry.hint and address is None) or _FOLLOW_UP.match(call):
+            continue
+        if _is_decision(entry, address):
+            repeated.add(call)
+            signals.add(entry.signal)
+        elif not note and is_commitment(entry, address, note):
+            passed[call] = entry.number
+        elif call.startswith(Kind.STEP) and call not in taken:
+            repeated.add(call)
+    for address in history.slots:
+        if address.scope in past.pending and not address.named:
+            signals.update(address.identity.split("|"))
+    repeated -= passed.keys()
+    return {
+        "drop": [entry.number for entry, call, _, _ in about if call in repeated],
+        "signals": sorted(name for name in signals if name and not name.startswith("$")),
+        "passes": list(passed.values()),
+        "passed": list(passed),
+    }
+
+
+def _is_decision(entry: JournalEntry, address: Address | None) -> bool:
+    """Return whether an entry is part of an approval, or of a wait that is not for a message."""
+    if entry.state in WAITS:
+        is_sleep = address is not None and address.identity == "sleep"
+        return not (entry.detail or is_sleep)
+    if address is None or entry.state is not JournalState.STEP:
+        return False
+    if address.kind is Kind.WAIT:
+        return address.identity != "sleep"
+    return not address.named and address.identity.startswith(APPROVAL)

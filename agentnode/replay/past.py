@@ -1,0 +1,212 @@
+"""The part of a journal that a replay must follow.
+
+A *commitment* is a call through which the outside world has seen the run: a wait for a signal,
+message or approval, an effect, a message, a board write or a child. The position of the last one is
+the *horizon*. Someone may have acted on every outcome up to there.
+
+A journal also keeps steps that the run did not build on, such as those of code that was rolled
+back. *Path notes* take them off the run's path, and put them on it if that changes."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
+from agentnode.replay.calls import Kind
+from agentnode.replay.history import PATH_KEY, History
+from agentnode.replay.marks import Marks, checkpoint_mark, marks_in
+from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
+from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
+
+CHILD: Final = "child "  # begins the name of the step that identifies a child
+APPROVAL: Final = "approve "  # begins the name of a request for approval
+EFFECTS: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE)
+WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
+
+
+def function_of(address: Address) -> str:
+    """Return the function's name in the address of a step without a key."""
+    return address.identity.rpartition(":")[0] or address.identity[:-12]
+
+
+@dataclass(slots=True, eq=False)
+class Fact:
+    """The successful outcome of a step or command without a key."""
+
+    slot: Slot
+    entry: JournalEntry
+    function: str
+    marks: Marks
+    source: str  # the mark of the code that recorded it; "" for release 0.3.0
+    is_commitment: bool
+    is_optional: bool  # it followed a failure, so unchanged code may take another path
+    is_replaced: bool = False  # a changed call of this run has the same outcome
+
+    @property
+    def position(self) -> int:
+        return self.entry.number
+
+    @property
+    def is_open(self) -> bool:
+        """True while no call of this run has taken it."""
+        return not (self.slot.taken or self.is_replaced)
+
+
+class Past:
+    """What earlier runs have committed to. Calls are named by their `Slot.scope`."""
+
+    def __init__(
+        self, entries: Sequence[JournalEntry], history: History, claim: ClaimedTask
+    ) -> None:
+        self.entries = entries
+        self._history = history
+        # Tokens and IDs are revisions, so a lower token marks an entry that a fork has copied.
+        serial = claim.task_id.removeprefix("t")
+        self._first_token = int(serial) if serial.isdigit() else 0
+        self.off_path: set[str] = set()
+        self.inserted: set[str] = set()  # their positions do not show their places in the code
+        self.kept: dict[str, str] = {}  # changed calls, and the calls whose outcomes they get
+        self._on_path: set[str] = set()
+        self.parked: JournalEntry | None = None  # the note that awaits an operator
+        self.keeps: list[dict[str, Any]] = []  # the notes that an operator has answered with keep
+        self._read_notes()
+
+        self.commitments: dict[str, int] = {}
+        self.pending: set[str] = set()  # waits that have not ended
+        self.decisions: dict[str, int] = {}  # waits that a signal has ended, oldest first
+        self._read_commitments(claim)
+        self.horizon = max(self.commitments.values(), default=0)
+        in_order = (at for call, at in self.commitments.items() if call not in self.inserted)
+        self.finish_line = max(in_order, default=0)
+
+        self.source = ""
+        self.facts = {fact.slot.scope: fact for fact in self._read_facts()}
+        self._open: dict[str, list[Fact]] = defaultdict(list)  # by scope, newest first
+        checkpoint = checkpoint_mark(claim.checkpoint)
+        for call, fact in reversed(self.facts.items()):
+            if call not in self.off_path and checkpoint in ("", fact.marks.checkpoint):
+                self._open[fact.marks.scope].append(fact)
+
+    def open_facts(self, scope: str, until: float = math.inf) -> Iterator[Fact]:
+        """Yield the facts on the path that no call has taken, oldest first."""
+        facts = self._open.get(scope, [])
+        while facts and not facts[-1].is_open:
+            facts.pop()
+        for fact in reversed(facts):
+            if fact.position > until:
+                return
+            if fact.is_open:
+                yield fact
+
+    def take_off_path(self, scope: str, calls: Sequence[str]) -> None:
+        """Stop expecting these calls."""
+        if calls:
+            self.off_path.update(calls)
+            facts = self._open[scope]
+            self._open[scope] = [one for one in facts if one.slot.scope not in self.off_path]
+
+    def _read_notes(self) -> None:
+        for entry in self._history.notes:
+            key = entry.stored_key
+            if key.startswith(PATH_KEY):
+                note = json.loads(entry.outcome)
+                self.inserted.update(note.get("inserted", ()))
+                self.off_path.update(note.get("inserted", ()), note.get("off", ()))
+                self.off_path.difference_update(note.get("on", ()))
+                if not self._history.is_abandoned(entry.number):
+                    self._on_path.update(note.get("on", ()))
+                self.kept.update(note.get("kept", {}))
+            elif key.startswith(PARKED_KEY) and entry.fencing_token >= self._first_token:
+                self.parked = entry
+            elif key.startswith(RESOLVED_KEY) and self.parked is not None:
+                note, self.parked = json.loads(self.parked.outcome), None
+                if json.loads(entry.outcome) == "keep":
+                    self.keeps.append(note)
+                else:
+                    self.keeps.clear()
+                    self.off_path.update(note.get("passed", ()))
+                    self.inserted.update(note.get("passed", ()))
+
+    def _read_commitments(self, claim: ClaimedTask) -> None:
+        history, left = self._history, claim.handover
+        for entry in self.entries:
+            if entry.fencing_token < self._first_token:
+                continue
+            call, address, note = call_of(entry)
+            if note is Note.PENDING and entry.number > history.last_failed_attempt:
+                self.pending.add(call)
+            elif note is not Note.DEADLINE:
+                self.pending.discard(call)
+            if call in self.commitments or is_commitment(entry, address, note):
+                self.commitments[call] = entry.number
+            if entry.state is JournalState.WAITED and not history.is_abandoned(entry.number):
+                self.decisions[call] = entry.number
+        if left is None:
+            return
+        if (found := address_in(left.wait_key)) is not None and _awaits_signal(found[0]):
+            self.pending.add(history.slot(found[0]).scope)
+        elif not (left.reason or left.wait_key or self.pending) and self._ends_with_signal():
+            self.pending.add("")  # release 0.3.0 did not note concurrent waits
+        self.commitments.update(dict.fromkeys(self.pending, left.journal_length))
+
+    def _ends_with_signal(self) -> bool:
+        return bool(self.entries) and self.entries[-1].state is JournalState.SIGNAL
+
+    def _read_facts(self) -> Iterator[Fact]:
+        history = self._history
+        parsed = [(entry, *call_of(entry)) for entry in self.entries]
+        sources = {
+            entry.fencing_token: source
+            for entry, _, address, _ in parsed
+            if address is not None and (source := marks_in(address.hints.marks).source)
+        }
+        for entry, call, address, note in parsed:
+            self.source = sources.get(entry.fencing_token, self.source)
+            if address is None or note or address.kind is not Kind.STEP:
+                continue
+            slot, hints = history.slot(address), address.hints
+            if slot.failure is None:
+                followed_failure = bool(hints.cleanup) or history.is_abandoned(entry.number)
+                yield Fact(
+                    slot,
+                    entry,
+                    function_of(address),
+                    marks_in(hints.marks),
+                    self.source,
+                    is_commitment(entry, address, note),
+                    (followed_failure or (slot.dropped and _was_cancelled(history, slot)))
+                    and call not in self._on_path,
+                )
+
+
+def _was_cancelled(history: History, slot: Slot) -> bool:
+    """Return whether a call was cancelled after its outcome was recorded."""
+    found = history.outcome(slot)
+    return found is not None and found.position != found.entry.number
+
+
+def call_of(entry: JournalEntry) -> tuple[str, Address | None, Note]:
+    """Return the call that an entry is about, with its address unless the entry has a plain key."""
+    if (found := address_in(entry.stored_key)) is not None:
+        return found[0].scope, *found
+    state = entry.state
+    kind = Kind.STEP if state is JournalState.STEP else Kind.WAIT if state in WAITS else Kind.EFFECT
+    return f"{kind} {shortened(entry.stored_key)}", None, Note.NONE
+
+
+def is_commitment(entry: JournalEntry, address: Address | None, note: Note) -> bool:
+    """Return whether an entry records a commitment. Only commands have a detail."""
+    if entry.detail or entry.state in (*EFFECTS, JournalState.WAITED) or note is Note.PENDING:
+        return True
+    if address is None or address.named:
+        return False
+    return _awaits_signal(address) or (not note and address.identity.startswith(CHILD))
+
+
+def _awaits_signal(address: Address) -> bool:
+    return address.kind is Kind.WAIT and address.identity != "sleep"
