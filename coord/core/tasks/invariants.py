@@ -15,6 +15,7 @@ from coord.core.state import State
 from coord.core.tasks.accounting import is_compact, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, attempts_allowed
+from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues.indexes import KeyedTasks
 from coord.core.tasks.queues.quota import kept_tasks, taken_by_tasks
 from coord.core.tasks.queues.ranks import is_in_views, rank_of
@@ -67,7 +68,7 @@ def _check_task(state: State, task: Task) -> None:
         invariant(lives, "total time-out is not over", where)
     if task.state is TaskState.READY and options.schedule_to_start_timeout_ms:
         starts_by_ms = task.since_ms + options.schedule_to_start_timeout_ms
-        waits = state.ctx.behind or starts_by_ms > state.now_ms
+        waits = state.ctx.behind or starts_by_ms > state.now_ms or is_kept_from_workers(task)
         invariant(waits, "schedule-to-start time-out is not over", where)
     invariant(task.wait is None or not task.finished, "a finished task waits for nothing", where)
     invariant(0 <= task.overloads <= MAX_OVERLOADS, "overloads are bounded", where)
