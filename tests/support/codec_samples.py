@@ -84,6 +84,7 @@ from coord.core.topics.commands import DeleteTopic, Publish, PutTopic
 from coord.core.topics.consuming import Acknowledge, Fetch, RedriveMessages, Subscribe, Unsubscribe
 from coord.core.topics.delivery import Ack
 from coord.core.topics.records import NewMessage
+from coord.core.waits.approvals import DecideApproval, RequestApproval, WithdrawApproval
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
@@ -700,6 +701,28 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             keep_concurrency=True,
         ),
         WaitTask("t1", 2, "w", ("a", "b"), 7, True),
+    ),
+    K.REQUEST_APPROVAL: (
+        wait_pb2.RequestApprovalRequest(
+            header=HEADER,
+            call=_MAIL_CALL._asdict(),
+            name="n",
+            content=b"1",
+            summary="s",
+            roles=["r"],
+            timeout_ms=5,
+        ),
+        RequestApproval("n", b"1", "s", ("r",), 5, _MAIL_CALL),
+    ),
+    K.WITHDRAW_APPROVAL: (
+        wait_pb2.WithdrawApprovalRequest(header=HEADER, call=_MAIL_CALL._asdict(), reopen=True),
+        WithdrawApproval(True, _MAIL_CALL),
+    ),
+    K.DECIDE_APPROVAL: (
+        wait_pb2.DecideApprovalRequest(
+            header=HEADER, task_id="t1", name="n", approve=True, request_id=7, by="b", reason="r"
+        ),
+        DecideApproval("t1", "n", True, 7, "b", "r"),
     ),
     K.SIGNAL_TASK: (
         wait_pb2.SignalRequest(header=HEADER, task_id="t1", name="go", value=b"v", signal_id="one"),

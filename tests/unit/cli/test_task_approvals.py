@@ -20,7 +20,10 @@ async def mail(ctx: Context, text: str) -> str:
 
 async def test_requests_are_listed_with_those_of_workflows_shown_in_full_and_decided(cluster):
     cluster.work(agent)
-    run, text = Shell().run, "Dear Ada,\n\x1b[2J" + "word " * 100 + "Goodbye"
+    run, text = (
+        Shell(cluster.client.endpoints).run,
+        "Dear Ada,\n\x1b[2J" + "word " * 100 + "Goodbye",
+    )
     first, second = await mail.map([text, "spam"])
     nodes = {"review": {"approve": {"question": "Ship it?"}}}
     await cluster.client.workflows.start({"name": "ship", "nodes": nodes})

@@ -61,6 +61,11 @@ def refund(ctx: TaskContext) -> int:
     return ctx.approve("refund", {"lines": [REFUND]})["lines"][0].amount
 
 
+@agent.task()
+async def hedging(ctx: Context) -> int:
+    return await ctx.call(refund.options(hedge_after_ms=1_000))
+
+
 async def pending(cluster: LocalCluster) -> list[str]:
     await cluster.advance(15)
     checked_state(cluster)
@@ -345,3 +350,42 @@ async def test_a_mistake_fails_the_task_without_asking(cluster, call, message):
     cluster.work(app)
     with pytest.raises(TaskFailedError, match=message):
         await (await wrong.submit()).result()
+
+
+async def test_a_hedged_task_cannot_ask(cluster):
+    cluster.work(agent)
+    with pytest.raises(TaskFailedError, match="remove hedge_after_ms"):
+        await (await hedging.submit()).result()
+
+
+async def test_a_paused_workflow_keeps_the_decision_of_its_task(cluster):
+    cluster.work(agent)
+    client, nodes = cluster.client, {"pay": {"queue": "default", "type": "refund"}}
+    await client.workflows.start({"name": "pay", "nodes": nodes}, workflow_id="w")
+    await cluster.advance(1)
+    await client.workflows.pause("w")
+    (request,) = await client.tasks.approvals()
+    await client.tasks.decide(request.task_id, "refund", approve=True)
+    assert await pending(cluster) == []
+    await client.workflows.resume("w")
+    await client.workflows.wait("w")
+    assert await client.workflows.results("w", "pay") == [b"40"]
+
+
+async def test_each_turn_of_a_mailbox_agent_asks_again_and_leaves_nothing_behind(cluster):
+    app, seen, client = Agent(), [], cluster.client
+
+    @app.mailbox("desk")
+    async def desk(ctx: Context) -> None:
+        seen.append(await verdict(ctx, "send", await ctx.receive()))
+        ctx.restart()
+
+    cluster.work(app)
+    for approve in True, False, True:
+        await client.mailboxes.send("desk/ann", "hi")
+        assert await pending(cluster) == ["hi"]
+        (request,) = await client.tasks.approvals()
+        await client.tasks.decide(request.task_id, "send", approve=approve, by="bob", reason="no")
+    assert await pending(cluster) == []
+    assert seen == ["hi", "bob: no", "hi"]
+    assert [one.key for one in await client.journal.read(request.task_id)] == ["restart"]

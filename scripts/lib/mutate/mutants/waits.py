@@ -6,10 +6,39 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
+_APPROVE: Final = "tests/unit/testing/test_approve.py"
 _MODEL: Final = "tests/property/test_wait_model.py"
 _SCENARIOS: Final = "tests/scenario/test_core_scenarios.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "approval-ignores-its-roles",
+        "coord/core/waits/queries.py",
+        "if request.terms.roles:",
+        "if False:",
+        f"{_APPROVE}::test_only_a_user_with_a_role_gets_past_an_approval",
+    ),
+    mutant(
+        "stale-decision-answers-a-newer-request",
+        "coord/core/waits/approvals.py",
+        "if command.request_id:",
+        "if False:",
+        f"{_APPROVE}::test_a_stale_decision_does_not_answer_the_next_request",
+    ),
+    mutant(
+        "fork-reuses-an-approval",
+        "coord/core/journal/forking.py",
+        "decision.number <= after",
+        "decision.number < after",
+        f"{_APPROVE}::test_only_a_user_with_a_role_gets_past_an_approval",
+    ),
+    mutant(
+        "decided-approval-stays-indexed",
+        "coord/core/journal/state.py",
+        "        if entry.state == _STEP:",
+        "        if True:",
+        f"{_APPROVE}::test_a_stale_decision_does_not_answer_the_next_request",
+    ),
     mutant(
         "late-signal-undoes-a-time-out",
         "coord/core/waits/commands.py",
