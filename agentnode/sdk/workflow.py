@@ -141,8 +141,8 @@ class WorkflowFunction(Generic[P, R]):
 
         Repeating a start with the same `id` returns the first run, even after a new deployment.
         `attributes` can be used as filters in `client.workflows.list`. The run and its results are
-        retained for `retention_ms` after it finishes (0 means one day). Raises TypeError if the
-        arguments do not match the function's signature.
+        retained for `retention_ms` after it finishes (0 means one day, or up to 14 days if it
+        fails). Raises TypeError if the arguments do not match the function's signature.
         """
         payload, bundle = self._payload(args, kwargs), self.definition
         client = await self._connections.client()

@@ -19,7 +19,6 @@ import grpc
 import grpc.aio
 from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
-from coord.runtime.evictor import Evictor
 from coord.channels import INSECURE, PortCertificates, add_port
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import BatchCache
@@ -81,6 +80,7 @@ from coord.runtime.bootstrap import FirstToken
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.driver import Driver
 from coord.runtime.errors import shutting_down
+from coord.runtime.evictor import Evictor
 from coord.runtime.key_watches.hub import WatchHub
 from coord.runtime.leader_view import LeaderView
 from coord.runtime.machine_memory import usable_memory_bytes

@@ -427,8 +427,9 @@ def _queue_quotas(queues: Sequence[QueueInfo]) -> Iterator[Result]:
     for one in queues:
         # A queue that drops old results is meant to stay at its quota, until none are left to drop.
         unfinished = one.ready + one.scheduled + one.claimed
-        share = 1.0 if one.policy is RetentionPolicy.REFUSE else _share((unfinished, one.kept))
-        used = share * _share((one.kept, one.quota_tasks), (one.size_bytes, one.quota_bytes))
+        kept, size = one.kept - one.evictable_tasks, one.size_bytes - one.evictable_bytes
+        share = 1.0 if one.policy is RetentionPolicy.REFUSE else _share((unfinished, kept))
+        used = share * _share((kept, one.quota_tasks), (size, one.quota_bytes))
         if used >= NEARLY_FULL:
             full.append((used, one.queue))
     advice = "Add workers, shorten retention, or raise the quota with `coord queue set`."

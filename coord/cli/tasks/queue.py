@@ -79,6 +79,8 @@ COUNTS = (
     "cached_results",
     "cache_hits_total",
     "cache_misses_total",
+    "evictable_tasks",
+    "evictable_bytes",
 )
 
 

@@ -92,7 +92,8 @@ async def start(
         whole(
             "--retention-ms",
             high=LONGEST_WAIT_MS,
-            help="How long to keep the finished workflow. 0 means one day.",
+            help="How long to keep the finished workflow. 0 means one day, or up to 14 days if "
+            "it fails.",
         ),
     ] = 0,
     wait: Annotated[

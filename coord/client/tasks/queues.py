@@ -250,4 +250,6 @@ def _queue(info: pb.QueueInfo) -> QueueInfo:
         cached_results=info.cached_results,
         cache_hits_total=info.cache_hits_total,
         cache_misses_total=info.cache_misses_total,
+        evictable_tasks=info.evictable_tasks,
+        evictable_bytes=info.evictable_bytes,
     )
