@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from agentnode import Agent, Context, PermanentError
 from tests.support.web import call, refusal
 
 SOURCE = {"topic": "t", "subscription": "s"}
@@ -44,6 +45,24 @@ async def test_a_mailbox_is_a_topic_with_a_subscription(http, cluster) -> None:
     answer = {"mailbox": "ada", "request_id": delivery["message"]["headers"]["request-id"]}
     assert (await call(http, "Mailboxes/Reply", {**answer, "value": True}))["delivered"]
     assert (await asking).json() is True
+
+
+async def test_a_request_can_be_repeated_and_reports_its_failure(http, cluster) -> None:
+    agent, seen = Agent(), []
+
+    @agent.mailbox("desk")
+    async def desk(ctx: Context) -> None:
+        seen.append(await ctx.receive())
+        raise PermanentError("no such account")
+
+    cluster.work(agent)
+    body = {"mailbox": "desk", "value": "hi", "reply_within_ms": 30_000}
+    for is_repeat in (False, True):
+        sent = await call(http, "Mailboxes/Send", body, Idempotency_Key="k")
+        assert sent["duplicate"] is is_repeat
+        ask = {"mailbox": "desk", "request_id": sent["request_id"], "wait_ms": 30_000}
+        assert await refusal(http, "Mailboxes/GetReply", ask) == (409, "REQUEST_FAILED")
+    assert seen == ["hi"]
 
 
 @pytest.mark.slow

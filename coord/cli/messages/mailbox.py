@@ -10,6 +10,7 @@ from typing import Annotated, Final
 import typer
 
 from coord.cli.exits import CommandError
+from coord.cli.messages import topic
 from coord.cli.messages.views import (
     LARGEST,
     LONGEST_WAIT_MS,
@@ -25,6 +26,7 @@ from coord.cli.output import Column, bytes_cell, bytes_json, duration, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument
 from coord.client import MailboxMessage
+from coord.client.mailboxes.types import SUBSCRIPTION, TOPIC_PREFIX
 from coord.terminal.options import whole
 from coord.terminal.text import counted
 
@@ -80,15 +82,19 @@ async def request(
     cli: Remote,
     name: Name,
     value: Value,
+    message_id: MessageId = "",
     sender: Sender = "",
     wait_ms: Annotated[
         int, whole("--wait-ms", low=1, high=LONGEST_WAIT_MS, help="How long to wait for the reply.")
     ] = _REPLY_WAIT_MS,
 ) -> None:
-    """Send a message, and print the reply."""
+    """Send a message, and print the reply. Fail if the task that receives it fails."""
     data = _encoded(value)
     async with cli.client() as client:
-        _print(cli, await client.mailboxes.request(name, data, wait_ms=wait_ms, sender=sender))
+        answer = await client.mailboxes.request(
+            name, data, wait_ms=wait_ms, message_id=message_id, sender=sender
+        )
+    _print(cli, answer)
 
 
 @remote(app, "reply")
@@ -161,9 +167,23 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
         cli.out.json({"mailboxes": [asdict(one) for one in found], "more": more})
         return
     cli.out.table(
-        (Column("mailbox", wraps=True), "unread", "oldest", "waiting tasks", "agent"),
+        (
+            Column("mailbox", wraps=True),
+            "unread",
+            "oldest",
+            "waiting tasks",
+            "agent",
+            "dead letters",
+        ),
         [
-            (x.name, x.unread, duration(x.oldest_ms) if x.unread else "", x.waiting, x.task_id)
+            (
+                x.name,
+                x.unread,
+                duration(x.oldest_ms) if x.unread else "",
+                x.waiting,
+                x.task_id,
+                x.dead_letters,
+            )
             for x in found
         ],
         "no mailboxes",
@@ -172,9 +192,38 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
         note("more mailboxes follow: raise --limit")
 
 
+@remote(app, "dead-letters")
+async def dead_letters(
+    cli: Remote,
+    name: Name,
+    after: Annotated[int, whole("--after", high=LARGEST, help="Start after this offset.")] = 0,
+    limit: Limit = 100,
+) -> None:
+    """List the messages that an agent failed to handle, with their errors."""
+    await topic.dead_letters(cli, TOPIC_PREFIX + name, SUBSCRIPTION, after, limit)
+
+
+@remote(app, "redrive")
+async def redrive(
+    cli: Remote, name: Name, offsets: topic.Offsets = None, everything: topic.Everything = False
+) -> None:
+    """Deliver dead letters again. Exit with 1 if an --offset is not a dead letter.
+
+    The agent handles each from the start, so its steps and effects run again."""
+    await topic.redrive(cli, TOPIC_PREFIX + name, SUBSCRIPTION, offsets, everything)
+
+
+@remote(app, "discard")
+async def discard(
+    cli: Remote, name: Name, offsets: topic.Offsets = None, everything: topic.Everything = False
+) -> None:
+    """Delete dead letters. Exit with 1 if an --offset is not a dead letter."""
+    await topic.discard(cli, TOPIC_PREFIX + name, SUBSCRIPTION, offsets, everything)
+
+
 @remote(app, "delete")
 async def delete(cli: Remote, name: Name) -> None:
-    """Delete a mailbox with its unread messages. Exit with 1 if it does not exist."""
+    """Delete a mailbox with its messages and agent state. Exit with 1 if it does not exist."""
     async with cli.client() as client:
         if not await client.mailboxes.delete(name):
             raise CommandError(f"mailbox {name!r} does not exist")

@@ -48,6 +48,7 @@ WORKFLOW_STATES: Final[States] = {
 }
 
 _IN_WORKFLOW: Final = "part of a workflow"
+_REPEATS: Final = "superseded in a mailbox whose agent would repeat its effects"
 _KEPT_FOR_PARENT: Final = "needed by a parent that has not completed"
 _CLEANING_UP: Final = "running exit handlers"
 _BLOCKS_KEY: Final = "blocking an ordered concurrency key"
@@ -86,6 +87,8 @@ def task_exclusion(tables: TaskTables, action: int, task: Task) -> str:
     if task.flow is not None:
         can_retry = action == Action.RETRY and tables.flows.check_retry(task) is None
         return "" if can_retry else _IN_WORKFLOW
+    if action == Action.RETRY and tables.mail.hooks.check_retry(task) is not None:
+        return _REPEATS
     return _KEPT_FOR_PARENT if action == Action.DELETE and task.kept else ""
 
 

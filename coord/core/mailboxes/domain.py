@@ -11,7 +11,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.refusal import Reason
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import Chore, Domain, Follow
-from coord.core.mailboxes import receiving, sending, settings, waking
+from coord.core.mailboxes import receiving, requests, sending, settings, waking
 from coord.core.mailboxes.hooks import Hooks, delivery_lost
 from coord.core.mailboxes.invariants import check
 from coord.core.mailboxes.state import (
@@ -62,9 +62,9 @@ MAILBOXES: Final = Domain(
     due={
         MAILBOX_TIMER: waking.mailbox_due,
         SWEEP_TIMER: waking.sweep,
-        REQUEST_TIMER: sending.remove_request,
+        REQUEST_TIMER: requests.request_due,
     },
-    sentences={Reason.DELIVERY_LOST: delivery_lost},
+    sentences={Reason.DELIVERY_LOST: delivery_lost, Reason.REQUEST_FAILED: requests.request_failed},
     replies={
         386: ReplyKind(sending.Sent),
         387: ReplyKind(sending.Replied),

@@ -1,4 +1,4 @@
-"""What tasks call: the messages in their commits, and their restarts."""
+"""What tasks call: the messages in their commits, their restarts, ends and retries."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ from coord.core.base.bounds import check_items, validate_name
 from coord.core.base.context import Context
 from coord.core.base.refusal import Reason, Rejected, denied, refuse
 from coord.core.base.sentences import Values
+from coord.core.mailboxes import instances, succession
 from coord.core.mailboxes.restart import restart_task
 from coord.core.mailboxes.state import MailboxTables
 from coord.core.mailboxes.storing import check_messages, store_messages
 from coord.core.tasks.flows import Commit, CommittedAck
-from coord.core.tasks.mail import Restart
+from coord.core.tasks.mail import RECOVERY_LEVEL, Restart, served_mailbox
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.states import COMPLETED
 from coord.core.topics.delivery import Ack, settle
 from coord.core.topics.publishing import validate_message
 
@@ -54,7 +56,24 @@ class Hooks:
         store_messages(ctx, self._tables, commit.messages)
 
     def restart(self, ctx: Context, task: Task, lease: Lease, restart: Restart) -> Rejected | None:
-        return restart_task(ctx, self._tables.journals, task, lease, restart)
+        refused = restart_task(ctx, self._tables.journals, task, lease, restart)
+        if refused is None and ctx.level >= RECOVERY_LEVEL and (name := served_mailbox(task)):
+            self._tables.tasks.mail.news.append(name)
+        return refused
+
+    def ended(self, ctx: Context, task: Task) -> None:
+        if task.state is not COMPLETED and ctx.level >= RECOVERY_LEVEL:
+            instances.task_ended(ctx, self._tables, task)
+
+    def purged(self, serial: int) -> None:
+        if serial in self._tables.failed:
+            self._tables.failed.remove(serial)
+
+    def check_retry(self, task: Task) -> Rejected | None:
+        return succession.check_retry(self._tables, task)
+
+    def prepare_retry(self, ctx: Context, task: Task) -> bool:
+        return ctx.level < RECOVERY_LEVEL or succession.prepare_retry(ctx, self._tables, task)
 
 
 def _validate_ack(ack: CommittedAck) -> Rejected | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import Name
+from coord.core.mailboxes.instances import agent_of, instance_of
 from coord.core.mailboxes.state import (
     MAILBOX_TIMER,
     MEMBER_BYTES,
@@ -13,11 +14,13 @@ from coord.core.mailboxes.state import (
     agent_size,
     mailbox_tables,
     request_size,
+    saved_size,
+    topic_of,
 )
-from coord.core.mailboxes.waking import agent_of, has_instance, instance_of
+from coord.core.mailboxes.waking import has_instance
 from coord.core.state import State
 from coord.core.tasks.mail import awaited_mailboxes
-from coord.core.tasks.states import SUSPENDED
+from coord.core.tasks.states import CANCELLED, DEAD, SUSPENDED
 from coord.core.topics.pending import available
 from coord.core.topics.records import SUBSCRIPTION, TOPIC_PREFIX
 
@@ -46,8 +49,22 @@ def check(state: State) -> None:
         size += request_size(request)
         is_armed = timers.deadline_of(REQUEST_TIMER, number) == request.expires_at_ms
         invariant(is_armed, "timer of a request", number)
+    size += sum([saved_size(one) for one in tables.saved.values()])
     invariant(size == tables.size, "size of the mailboxes", (size, tables.size))
     _check_receivers(state, tables)
+    _check_failures(tables)
+
+
+def _check_failures(tables: MailboxTables) -> None:
+    for name, saved in tables.saved.items():
+        invariant(not instance_of(tables, name), "an instance takes the saved state", name)
+        invariant(topic_of(name) in tables.topics.topics, "state ends with its mailbox", name)
+        has_blob = not saved.content or saved.content in tables.tasks.blobs.borrowed
+        invariant(has_blob, "a saved state keeps its blob", name)
+    for serial in tables.failed:
+        task = tables.tasks.tasks.get(serial)
+        has_failed = task is not None and task.state in (DEAD, CANCELLED)
+        invariant(has_failed, "a failed instance is dead or cancelled", serial)
 
 
 def _check_receivers(state: State, tables: MailboxTables) -> None:

@@ -12,23 +12,24 @@ from coord.core.base.bounds import check_utf8_size, invalid
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.base.request import Done, labels_of
+from coord.core.base.request import Done
 from coord.core.blobs.attaching import OUTCOME, names_in
-from coord.core.blobs.store import DELETED, Blob
+from coord.core.blobs.store import Blob
 from coord.core.domain import CommandSpec, always, under_way
 from coord.core.journal.calls import JournalCall, Recorded, open_call, record_call, validate_call
-from coord.core.journal.state import Entry, EntryState, check_room
+from coord.core.journal.state import EntryState, check_room
 from coord.core.mailboxes.sending import RECEIVES, check_not_hedged, fixed_cost, mailbox_in, settle
 from coord.core.mailboxes.state import MailboxTables, topic_of
 from coord.core.mailboxes.storing import check_subscription, open_mailbox, validate_mailbox
-from coord.core.tasks.mail import MAILBOX
+from coord.core.mailboxes.succession import admit_receiver
+from coord.core.mailboxes.turns import message_in, return_mark
+from coord.core.tasks.mail import MAILBOX, RECOVERY_LEVEL
 from coord.core.tasks.queues import quota
 from coord.core.tasks.records import Task
 from coord.core.topics.delivery import consume, peek
 from coord.core.topics.lifecycle import check_new_topics
 from coord.core.topics.pending import put_back
 from coord.core.topics.records import SUBSCRIPTION_BYTES, TOPIC_BYTES, Message
-from coord.pointers import is_pointer
 
 _WAITED: Final = int(EntryState.WAITED)
 
@@ -91,6 +92,8 @@ def _receive(ctx: Context, tables: MailboxTables, command: ReceiveMessage) -> Re
     found = None if subscription is None else peek(ctx, tables.topics, subscription)
     if refused is not None or subscription is None or found is None:
         return refused or Recorded(0)
+    if ctx.level >= RECOVERY_LEVEL and not admit_receiver(ctx, tables, name, task):
+        return Recorded(0)
     offset, message = found
     value, signal = message.value, MAILBOX + command.mailbox
     detail = _detail_of(subscription.id, offset, message)
@@ -150,7 +153,7 @@ def _validate_return(command: ReturnMessage, level: int) -> Rejected | None:
 def _return(ctx: Context, tables: MailboxTables, command: ReturnMessage) -> Rejected | Recorded:
     call, journals = command.call, tables.journals
     assert call is not None
-    outcome = json.dumps(command.received_as).encode()
+    outcome = return_mark(command.received_as)
     task = open_call(ctx, journals, call, outcome)
     if not isinstance(task, Task):
         return task
@@ -160,23 +163,10 @@ def _return(ctx: Context, tables: MailboxTables, command: ReturnMessage) -> Reje
     if entry is None or not entry.detail or entry.signal != MAILBOX + command.mailbox:
         return invalid("received_as", "the task has not received such a message")
     about, subscription = json.loads(entry.detail), tables.subscription(ctx.name(command.mailbox))
-    message = _message_in(ctx, tables, task, entry)
+    message = message_in(ctx, tables, task, entry)
     if subscription is not None and subscription.id == about["subscription"] and message:
         put_back(ctx, tables.topics, subscription, about["offset"], message)
     return record_call(ctx, journals, task, call, outcome)
-
-
-def _message_in(ctx: Context, tables: MailboxTables, task: Task, entry: Entry) -> Message | None:
-    """Return the message that an entry holds, or None if an operator has deleted its blob."""
-    about, content = json.loads(entry.detail), 0
-    for name in names_in(entry.outcome) if is_pointer(entry.outcome) else []:
-        blob = tables.tasks.blobs.owned.get((task.serial, name))
-        if blob is None or blob.content == DELETED:
-            return None
-        content = blob.content
-    key, message_id = about.get("key", ""), about.get("message_id", "")
-    headers, wall_ms = labels_of(about.get("headers", {})), about.get("sent_unix_ms", 0)
-    return Message(entry.outcome, key, message_id, headers, ctx.now_ms, wall_ms, content)
 
 
 RETURN: Final = CommandSpec(

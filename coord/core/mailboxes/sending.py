@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from enum import Enum
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -15,7 +14,6 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import uploader
-from coord.core.children.jobs import signal_parent
 from coord.core.domain import CommandSpec, always, under_way
 from coord.core.journal.calls import (
     JournalCall,
@@ -25,38 +23,29 @@ from coord.core.journal.calls import (
     settle_call,
     validate_call,
 )
+from coord.core.mailboxes.requests import REQUEST_ID, add_request, answer
 from coord.core.mailboxes.state import (
     GROUP_PREFIX,
-    REQUEST_TIMER,
     MailboxTables,
     Request,
     mailbox_tables,
-    request_size,
 )
 from coord.core.mailboxes.storing import check_messages, store_messages, validate_mailbox
 from coord.core.state import State
 from coord.core.tasks.creation import is_hedged
-from coord.core.tasks.mail import REPLY
+from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.records import Task
-from coord.core.tasks.states import COMPLETED
+from coord.core.topics.errors import id_conflict
 from coord.core.topics.publishing import publish_cost, validate_message
 from coord.core.topics.records import TOPIC_PREFIX, NewMessage
 from coord.pointers import STRAY_MARK, is_pointer
 
-REQUEST_ID: Final = "request-id"
 COMMAND_US: Final = 60
-_REPLY_KEPT_MS: Final = 60_000  # for a client whose poll is interrupted by a failover
 _LONGEST_DETAIL: Final = " " * 128
 _HEDGED: Final = (
     "a hedged task cannot send or receive, because its second copy would do it again: give"
     " the message a message_id, remove hedge_after_ms, or move the call to the parent"
 )
-
-
-class MailboxEvent(Enum):
-    """The events of mailboxes."""
-
-    REPLIED = 1  # subject: decimal ID of a client's request
 
 
 def settle(ctx: Context, tables: MailboxTables, command: Any) -> None:
@@ -131,7 +120,12 @@ def _message(command: SendMessage, topic: str, request_id: int = 0) -> NewMessag
 def _validate_send(command: SendMessage, level: int) -> Rejected | None:
     if [command.mailbox, command.group, command.topic].count("") != 2:
         return invalid("mailbox", "set exactly one of mailbox, group and topic")
-    if command.reply_within_ms and (command.message_id or not command.mailbox):
+    if command.reply_within_ms and level >= RECOVERY_LEVEL:
+        if not command.mailbox:
+            return invalid("reply_within_ms", "a request goes to one mailbox")
+        if command.message_id and command.call is not None:
+            return invalid("message_id", "a task's request has no message_id: its call is its ID")
+    elif command.reply_within_ms and (command.message_id or not command.mailbox):
         return invalid("reply_within_ms", "a request goes to one mailbox, and has no message_id")
     if command.group and command.expected_offset is not None:
         return invalid("expected_offset", "a group has no offset")
@@ -174,26 +168,35 @@ def _store(ctx: Context, tables: MailboxTables, command: SendMessage, task: int)
     if refused is not None:
         return refused
     if request_id:
-        expires_at_ms = ctx.now_ms + command.reply_within_ms
-        request = Request(ctx.name(command.mailbox), task, uploader(ctx), expires_at_ms)
-        _add_request(ctx, tables, ctx.next_revision(), request)
+        return _store_request(ctx, tables, command, task, messages[0])
     offsets, duplicates = store_messages(ctx, tables, messages)
     is_duplicate = 0 < len(duplicates) == len(messages)
-    return Sent(0 if command.group else offsets[0], is_duplicate, len(messages), request_id)
+    return Sent(0 if command.group else offsets[0], is_duplicate, len(messages), 0)
 
 
-def _add_request(ctx: Context, tables: MailboxTables, number: int, request: Request) -> None:
-    tables.requests.insert(number, request)
-    tables.account(request.mailbox[0], request_size(request))
-    ctx.timers.arm(REQUEST_TIMER, number, request.expires_at_ms)
-
-
-def remove_request(ctx: Context, tables: MailboxTables, number: int) -> None:
-    """Remove a request that has expired or has been answered."""
-    request = tables.requests.remove(number)
-    tables.account(request.mailbox[0], -request_size(request))
-    ctx.refs.drop(request.mailbox[0], request.reply or b"")
-    ctx.timers.disarm(REQUEST_TIMER, number)
+def _store_request(
+    ctx: Context, tables: MailboxTables, command: SendMessage, task: int, message: NewMessage
+) -> Rejected | Sent:
+    """Store a checked request. A repeat of its message ID gets the ID of the first request."""
+    topics, name = tables.topics, ctx.name(message.topic)
+    topic = topics.topics.get(name)
+    first = None if topic is None else topics.known_ids.get((topic.id, message.message_id))
+    if first is not None and first.expires_at_ms > ctx.now_ms:
+        if not first.request:
+            return id_conflict(message.topic, message.message_id)
+        store_messages(ctx, tables, [message])  # only ends the upload of a large value
+        return Sent(first.offset, True, 1, first.request)
+    number, expires_at_ms = ctx.next_revision(), ctx.now_ms + command.reply_within_ms
+    offset = store_messages(ctx, tables, [message]).offsets[0]
+    request = Request(ctx.name(command.mailbox), task, uploader(ctx), expires_at_ms)
+    if ctx.level >= RECOVERY_LEVEL:
+        request = request._replace(offset=offset)
+    key = (topics.topics[name].id, message.message_id)
+    if (known := topics.known_ids.get(key)) is not None:
+        topics.known_ids.replace(key, known._replace(request=number))
+        request = request._replace(repeatable_until_ms=known.expires_at_ms)
+    add_request(ctx, tables, number, request)
+    return Sent(offset, False, 1, number)
 
 
 SEND: Final = CommandSpec(
@@ -248,23 +251,7 @@ def _reply(
 
 
 def _deliver(ctx: Context, tables: MailboxTables, command: ReplyToRequest) -> bool:
-    number = command.request_id
-    request = tables.requests.get(number)
-    if request is None or request.mailbox != ctx.name(command.mailbox):
-        return False
-    if request.reply is not None or request.expires_at_ms <= ctx.now_ms:
-        return False
-    remove_request(ctx, tables, number)
-    ctx.next_revision()
-    if request.task:
-        signal_parent(ctx, tables.journals, request.task, f"{REPLY}{number}", command.value)
-        task = tables.tasks.tasks.get(request.task)
-        return task is not None and task.state is not COMPLETED
-    reply = ctx.refs.hold(ctx.namespace, command.value)
-    answered = request._replace(reply=reply, expires_at_ms=ctx.now_ms + _REPLY_KEPT_MS)
-    _add_request(ctx, tables, number, answered)
-    ctx.emit(MailboxEvent.REPLIED, str(number))
-    return True
+    return answer(ctx, tables, command.mailbox, command.request_id, command.value)
 
 
 def fixed_cost(state: State, namespace: str, command: Any) -> int:

@@ -27,6 +27,7 @@ from coord.core.mailboxes.storing import validate_mailbox
 from coord.core.mailboxes.waking import instance_spec, sweep
 from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
+from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.topics.records import TOPIC_PREFIX
@@ -143,7 +144,10 @@ def _set_agent(ctx: Context, tables: MailboxTables, command: SetAgent) -> Reject
     agent = Agent(spec) if old is None else Agent(spec, old.swept, old.sweep_at_ms)
     agents.insert(name, agent)
     tables.account(name[0], agent_size(agent))
-    if old is None:
+    has_moved = old is not None and (old.spec.queue, old.spec.type) != (spec.queue, spec.type)
+    if old is None or (has_moved and ctx.level >= RECOVERY_LEVEL):
+        agent.swept = ""
+        ctx.timers.disarm(SWEEP_TIMER, name)
         tables.tasks.mail.news.append(name)
         sweep(ctx, tables, name)
     return Done(ctx.next_revision())

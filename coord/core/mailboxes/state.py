@@ -31,17 +31,33 @@ REQUEST_TIMER: Final = 387  # ident: ID of the request
 MAILBOX_BYTES: Final = 300
 MEMBER_BYTES: Final = 400
 REQUEST_BYTES: Final = 600
+_SAVED_BYTES: Final = 500
+_FAILED_BYTES: Final = 100
 _AGENT_BYTES: Final = 3_000
 
 
 @dataclass(slots=True)
 class Mailbox:
-    """`instance` is the task that a message has started last, or 0. `misses` counts the instances
-    started since one received a message. `check_at_ms` is the time of a postponed look, or 0."""
+    """`instance` is the agent's latest task, or 0. `misses` counts the instances started since one
+    received a message. `check_at_ms` is the time of a postponed look, or 0. `was_deleted` means
+    that the instance began before the mailbox was deleted, so its state must not outlive its turn.
+    """
 
     instance: int = 0
     misses: int = 0
     check_at_ms: int = 0
+    was_deleted: bool = False
+
+
+class SavedState(NamedTuple):
+    """The state that the instance `task` has left. `content` is as in a message. `detail` is that
+    of the restart's journal entry, and `version` is its fencing token."""
+
+    value: Value
+    content: int
+    detail: str
+    version: int
+    task: int
 
 
 @dataclass(slots=True)
@@ -56,13 +72,17 @@ class Agent:
 
 class Request(NamedTuple):
     """A request that can be answered. `task` is the one that made it, or 0 for a client. Then
-    `user` may read the `reply`."""
+    `user` may read the `reply`, or the `failure`, which is JSON. `offset` is that of its message,
+    or 0 before level 9. With a message ID, its outcome is kept until `repeatable_until_ms`."""
 
     mailbox: Name
     task: int
     user: str
     expires_at_ms: int
     reply: Value | None = None
+    offset: int = 0
+    repeatable_until_ms: int = 0
+    failure: str = ""
 
 
 class MailboxTables:
@@ -70,10 +90,12 @@ class MailboxTables:
 
     __slots__ = (
         "agents",
+        "failed",
         "journals",
         "mailboxes",
         "members",
         "requests",
+        "saved",
         "size",
         "tasks",
         "topics",
@@ -92,12 +114,15 @@ class MailboxTables:
         self.requests: Table[int, Request] = Table(
             "mailbox_requests", _request_row, _request_in, 1065
         )
+        self.saved: Table[Name, SavedState] = Table("mailbox_states", _saved_row, _saved_in, 1066)
+        # The dead and cancelled instances whose messages became dead letters, with that revision.
+        self.failed: Table[int, int] = Table("mailbox_failures", _failed_row, _failed_in, 1067)
         # ---- derived
-        self.size = 0  # in bytes, without `mailboxes`
+        self.size = 0  # in bytes, without `mailboxes` and `failed`
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.mailboxes, self.agents, self.members, self.requests]
+        return [self.mailboxes, self.agents, self.members, self.requests, self.saved, self.failed]
 
     def subscription(self, name: Name) -> Subscription | None:
         """Return the subscription of a mailbox, if it exists."""
@@ -115,6 +140,12 @@ class MailboxTables:
         usage[namespace] = usage.get(namespace, 0) + size
         if not usage[namespace]:
             del usage[namespace]
+
+    def count_saved(self, namespace: str, saved: SavedState, change: int) -> None:
+        """Count a state that was saved (1) or removed (-1). The caller holds or drops its value."""
+        self.account(namespace, change * saved_size(saved))
+        if saved.content:
+            self.tasks.blobs.borrow(saved.content, change)
 
     def topic_changed(self, topic: Topic) -> None:
         """Have a mailbox looked at, if the topic is one."""
@@ -136,7 +167,12 @@ def mailbox_tables(state: State) -> MailboxTables:
 
 def tables_size(tables: MailboxTables) -> int:
     """Return the bytes of all rows."""
-    return tables.size + tables.mailboxes.size * MAILBOX_BYTES
+    return tables.size + tables.mailboxes.size * MAILBOX_BYTES + tables.failed.size * _FAILED_BYTES
+
+
+def saved_size(saved: SavedState) -> int:
+    """Return the bytes of a saved state, without those in the blob store."""
+    return _SAVED_BYTES + size_of(saved.value)
 
 
 def agent_size(agent: Agent) -> int:
@@ -146,7 +182,7 @@ def agent_size(agent: Agent) -> int:
 
 def request_size(request: Request) -> int:
     """Return the bytes of a request with its reply."""
-    return REQUEST_BYTES + (0 if request.reply is None else size_of(request.reply))
+    return REQUEST_BYTES + size_of(request.reply or b"") + len(request.failure)
 
 
 def rebuild(ctx: Context, tables: MailboxTables) -> None:
@@ -165,6 +201,11 @@ def rebuild(ctx: Context, tables: MailboxTables) -> None:
         ctx.refs.restored(request.mailbox[0], request.reply or b"")
         ctx.timers.arm(REQUEST_TIMER, number, request.expires_at_ms)
     tasks = tables.tasks
+    for name, saved in tables.saved.items():
+        tables.count_saved(name[0], saved, 1)
+        ctx.refs.restored(name[0], saved.value)
+        if saved.content in tasks.blobs.unused:  # blobs were rebuilt before this domain
+            tasks.blobs.unused.remove(saved.content)
     for queue in tasks.queues.values():
         for serial in queue.suspended:
             tasks.mail.suspended(tasks.tasks[serial])
@@ -172,11 +213,12 @@ def rebuild(ctx: Context, tables: MailboxTables) -> None:
 
 
 def _mailbox_row(name: Name, one: Mailbox) -> Row:
-    return (*name, one.instance, one.misses, one.check_at_ms)
+    row = (*name, one.instance, one.misses, one.check_at_ms)
+    return (*row, True) if one.was_deleted else row
 
 
 def _mailbox_in(row: GivenRow) -> tuple[Name, Mailbox]:
-    return (row[0], row[1]), Mailbox(row[2], row[3], row[4])
+    return (row[0], row[1]), Mailbox(*row[2:])
 
 
 def _agent_row(name: Name, one: Agent) -> Row:
@@ -196,8 +238,26 @@ def _member_in(row: GivenRow) -> tuple[tuple[str, str, str], int]:
 
 
 def _request_row(number: int, one: Request) -> Row:
-    return (number, *one.mailbox, one.task, one.user, one.expires_at_ms, one.reply)
+    row = (number, *one.mailbox, one.task, one.user, one.expires_at_ms, one.reply)
+    added = (one.offset, one.repeatable_until_ms, one.failure)
+    return (*row, *added) if any(added) else row
 
 
 def _request_in(row: GivenRow) -> tuple[int, Request]:
-    return row[0], Request((row[1], row[2]), row[3], row[4], row[5], row[6])
+    return row[0], Request((row[1], row[2]), *row[3:])
+
+
+def _saved_row(name: Name, one: SavedState) -> Row:
+    return (*name, *one)
+
+
+def _saved_in(row: GivenRow) -> tuple[Name, SavedState]:
+    return (row[0], row[1]), SavedState(*row[2:])
+
+
+def _failed_row(serial: int, revision: int) -> Row:
+    return (serial, revision)
+
+
+def _failed_in(row: GivenRow) -> tuple[int, int]:
+    return row[0], row[1]

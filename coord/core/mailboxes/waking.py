@@ -4,8 +4,7 @@ One function, `_look`, compares a mailbox with its receivers. It runs whenever a
 task suspends on the mailbox, or an instance of its agent ends. So it does not matter in which order
 these happen, and no message is left without a receiver.
 
-Instances have the mailbox as their ordered concurrency key. One that is retried or forked therefore
-waits until the current one has finished."""
+Instances have the mailbox as their ordered concurrency key, so two of them never run together."""
 
 from __future__ import annotations
 
@@ -16,19 +15,21 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.mailboxes.instances import agent_of, instance_of, row_for_edit
+from coord.core.mailboxes.saving import restore_state
 from coord.core.mailboxes.state import (
     MAILBOX_TIMER,
     SWEEP_TIMER,
     Agent,
-    Mailbox,
     MailboxTables,
     topic_of,
 )
-from coord.core.mailboxes.storing import MAX_NAME_BYTES, check_subscription, open_mailbox
+from coord.core.mailboxes.storing import check_subscription, open_mailbox
+from coord.core.mailboxes.succession import follow_declaration, review
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.tasks.attempts.suspension import is_halted, resume
 from coord.core.tasks.commands.submit import SubmitTasks, submit
-from coord.core.tasks.mail import MAILBOX
+from coord.core.tasks.mail import MAILBOX, RECOVERY_LEVEL
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.pending import available
 from coord.core.topics.records import TOPIC_PREFIX
@@ -59,11 +60,15 @@ def mailbox_due(ctx: Context, tables: MailboxTables, name: Name) -> None:
 
 
 def _look(ctx: Context, tables: MailboxTables, name: Name, *, by_timer: bool) -> None:
-    agent = agent_of(tables, name)
+    agent, recovers = agent_of(tables, name), ctx.level >= RECOVERY_LEVEL
+    if recovers and not review(ctx, tables, name, agent):
+        _postpone(ctx, tables, name, 1)
     if agent is not None or name in tables.tasks.mail.waiting:
         if ctx.on_hold:
             _postpone(ctx, tables, name, 1)  # cluster time stands still until the hold is lifted
         elif _has_message(ctx, tables, name):
+            if recovers and agent is not None:
+                follow_declaration(ctx, tables, name, agent)
             _resume_receivers(ctx, tables, name, by_timer)
             if agent is not None and not has_instance(tables, name, agent):
                 _start(ctx, tables, name, agent)
@@ -100,19 +105,6 @@ def _resume_receivers(ctx: Context, tables: MailboxTables, name: Name, by_timer:
         _postpone(ctx, tables, name, 1)
 
 
-def agent_of(tables: MailboxTables, name: Name) -> Agent | None:
-    """Return the agent of a mailbox. A topic whose name is too long for a mailbox has none."""
-    agent = tables.agents.get((name[0], name[1].partition("/")[0]))
-    return agent if agent is not None and len(name[1].encode()) <= MAX_NAME_BYTES else None
-
-
-def instance_of(tables: MailboxTables, name: Name) -> int:
-    """Return the task that a message has started last, or 0 if that has finished."""
-    mailbox = tables.mailboxes.get(name)
-    task = None if mailbox is None else tables.tasks.tasks.get(mailbox.instance)
-    return 0 if task is None or task.finished else task.serial
-
-
 def has_instance(tables: MailboxTables, name: Name, agent: Agent) -> bool:
     """Return whether a mailbox has an unfinished task, which may be a retried one or a fork."""
     if instance_of(tables, name):
@@ -138,7 +130,7 @@ def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> Non
         _postpone(ctx, tables, name, 1)
         return
     ctx.expiries_left = max(0, ctx.expiries_left - _START_STEPS)
-    mailbox, spec = _row_for_edit(tables, name), instance_spec(agent.spec, name[1])
+    mailbox, spec = row_for_edit(tables, name), instance_spec(agent.spec, name[1])
     if mailbox.misses:
         delay_ms = _FIRST_DELAY_MS << min(mailbox.misses - 1, _MAX_DOUBLINGS)
         spec.delay_ms = max(spec.delay_ms, min(delay_ms, _MAX_DELAY_MS))
@@ -149,25 +141,20 @@ def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> Non
     if isinstance(submitted, Rejected):  # for example, the queue is at its quota
         _postpone(ctx, tables, name, _REFUSED_MS)
     else:
-        mailbox.instance = submitted.tasks[0][1]
+        mailbox.instance, mailbox.was_deleted = submitted.tasks[0][1], False
         mailbox.misses += 1
-
-
-def _row_for_edit(tables: MailboxTables, name: Name) -> Mailbox:
-    if name not in tables.mailboxes:
-        tables.mailboxes.insert(name, Mailbox())
-    return tables.mailboxes.edit(name)
+        restore_state(ctx, tables, name, mailbox.instance)
 
 
 def _postpone(ctx: Context, tables: MailboxTables, name: Name, delay_ms: int) -> None:
-    mailbox, at_ms = _row_for_edit(tables, name), ctx.now_ms + delay_ms
+    mailbox, at_ms = row_for_edit(tables, name), ctx.now_ms + delay_ms
     if not 0 < mailbox.check_at_ms <= at_ms:
         mailbox.check_at_ms = at_ms
         ctx.timers.arm(MAILBOX_TIMER, name, at_ms)
 
 
 def sweep(ctx: Context, tables: MailboxTables, name: Name) -> None:
-    """Look at the next mailboxes `NAME/KEY` that existed before their agent was declared."""
+    """Look at the next mailboxes `NAME/KEY` that are older than their agent's declaration."""
     agent = tables.agents.edit(name)
     namespace, prefix = name[0], TOPIC_PREFIX + name[1]
     low = (namespace, agent.swept + "\0" if agent.swept else prefix + "/")

@@ -12,10 +12,13 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.values import Value
+from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.records import Lease, Task
 
 MAILBOXES_LEVEL: Final = 8
+RECOVERY_LEVEL: Final = 9
+"""From this level, agents keep their state through failures, and requests fail with their task."""
 
 MAILBOX: Final = "$mailbox:"
 """Followed by the name of a mailbox, this is the signal that a receiver waits for, and the ordered
@@ -23,6 +26,9 @@ concurrency key of the mailbox's agent."""
 
 REPLY: Final = "$reply:"
 """Followed by the ID of a request, this is the signal that carries its reply."""
+
+FAILED_REPLY: Final = REPLY + "failed:"
+"""The same for its failure. This has its own name so that no older worker takes it for a reply."""
 
 
 class Restart(NamedTuple):
@@ -45,6 +51,22 @@ class MailHooks(Protocol):
 
     def restart(self, ctx: Context, task: Task, lease: Lease, restart: Restart) -> Rejected | None:
         """Empty the journal of a claimed task, and return the task to its queue."""
+        ...
+
+    def ended(self, ctx: Context, task: Task) -> None:
+        """Settle the requests, messages and state of a task that is entering a final state."""
+        ...
+
+    def purged(self, serial: int) -> None:
+        """Remove what was recorded about the end of a task."""
+        ...
+
+    def check_retry(self, task: Task) -> Rejected | None:
+        """Return why a dead or cancelled task cannot be retried, or None."""
+        ...
+
+    def prepare_retry(self, ctx: Context, task: Task) -> bool:
+        """Return whether a retried task returns to its queue. If not, it has been dealt with."""
         ...
 
 
@@ -86,6 +108,20 @@ class Mail:
 def mailbox_in(name: str) -> str:
     """Return the mailbox that a signal or a concurrency key stands for, or ""."""
     return name[len(MAILBOX) :] if name.startswith(MAILBOX) else ""
+
+
+def served_mailbox(task: Task) -> Name | None:
+    """Return the mailbox of a task that has the concurrency key of an agent's instance."""
+    needs = task.needs
+    if needs is None or needs.concurrency_strategy != Strategy.ORDERED or task.flow is not None:
+        return None
+    name = mailbox_in(needs.concurrency_key)
+    return (task.queue[0], name) if name else None
+
+
+def shown_signals(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the signals of a wait as users see them, with one for each request."""
+    return tuple([name for name in names if not name.startswith(FAILED_REPLY)])
 
 
 def awaited_mailboxes(task: Task) -> list[Name]:

@@ -22,6 +22,7 @@ from coord.core.tasks.creation import trace_of
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.mail import shown_signals
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queues.indexes import WINDOW_MS, quantile_ms
 from coord.core.tasks.queues.quota import Taken, counted_for, full_by, kept_tasks
@@ -139,7 +140,9 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         lost_leases=task.lost_leases,
         payload_dropped=is_dropped,
         overloads=task.overloads,
-        waits_for=task.wait.names if task.wait and task.state is TaskState.SUSPENDED else (),
+        waits_for=shown_signals(task.wait.names)
+        if task.wait and task.state is TaskState.SUSPENDED
+        else (),
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
         trace_id=trace_id_of(trace_of(state.task_tables, task)),
         cached_from=task_id_of(task.cached_from) if task.cached_from else "",

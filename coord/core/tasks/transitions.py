@@ -27,7 +27,7 @@ from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.quota import drop_surplus
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.queues.turns import blocks_key, is_ordered, join_line, leave_line
+from coord.core.tasks.queues.turns import blocks_key, is_in_line, is_ordered, join_line, leave_line
 from coord.core.tasks.records import (
     TASK,
     TASK_TIMER,
@@ -155,6 +155,7 @@ def enter_finished(
     """Into a final state. The task is in no index: it is new, or `leave` was called."""
     if task.needs is not None and not task.finished:
         tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
+    was_in_line = task.needs is not None and is_in_line(task)
     task.state = end
     task.wait = None
     task.mod_revision = ctx.next_revision()
@@ -165,7 +166,8 @@ def enter_finished(
         tables.cache.task_ended(task)
     if tables.recorder is not None:
         tables.recorder.task_finished(task)
-    if task.needs is not None and is_ordered(task) and not blocks_key(task):
+    tables.mail.hooks.ended(ctx, task)
+    if was_in_line and task.needs is not None and not blocks_key(task):
         leave_line(ctx, tables, queue, task)
         tables.mail.left_line(task.queue[0], task.needs.concurrency_key)
     enter(ctx, tables, queue, task)
@@ -239,11 +241,14 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
         tables.blobs.left_owners.add(serial)
     if task.state is not COMPLETED:
         tables.family.visit_children(JobKind.RELEASE, serial)
+        tables.mail.hooks.purged(serial)
     ctx.timers.disarm(TASK_TIMER, serial)
 
 
 def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """DEAD or CANCELLED back to its queue, with fresh attempts and a fresh total time-out."""
+    if not tables.mail.hooks.prepare_retry(ctx, task):
+        return
     leave(ctx, tables, queue, task)
     if task.flow is None:
         del tables.finished[task.serial]
@@ -270,14 +275,21 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
 
 
+def cancel_dead(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """DEAD to CANCELLED, for a task that belongs to no workflow."""
+    leave(ctx, tables, queue, task)
+    del tables.finished[task.serial]
+    tables.extensions.retried(task.serial, ctx.now_ms)
+    task.extended = False
+    enter_finished(ctx, tables, queue, task, CANCELLED)
+
+
 def unblock_key(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Cancel a dead task that blocks its ordered key. A task of a workflow stays dead, because its
     node has already recorded that, and only stops blocking."""
     assert task.needs is not None
     if task.flow is None:
-        leave(ctx, tables, queue, task)
-        del tables.finished[task.serial]
-        enter_finished(ctx, tables, queue, task, CANCELLED)
+        cancel_dead(ctx, tables, queue, task)
         return
     leave_line(ctx, tables, queue, task)
     task.needs = tables.share_needs(task.needs._replace(concurrency_strategy=int(Strategy.ORDERED)))

@@ -115,15 +115,39 @@ def put_back(
     ctx: Context, tables: TopicTables, subscription: Subscription, offset: int, message: Message
 ) -> None:
     """Make a message that was acknowledged ready again, unless it still is."""
+    if _reopen(ctx, tables, subscription, offset, message) is not None:
+        wake(ctx, tables, subscription)
+
+
+def put_dead(
+    ctx: Context,
+    tables: TopicTables,
+    subscription: Subscription,
+    offset: int,
+    message: Message,
+    attempts: int,
+    error: str,
+) -> None:
+    """Make a dead letter of a message that was acknowledged, unless it is pending again."""
+    pending = _reopen(ctx, tables, subscription, offset, message)
+    if pending is not None:
+        pending.attempts = attempts
+        set_error(tables, subscription.topic.name[0], pending, error)
+        bury(ctx, tables, subscription, offset, pending)
+
+
+def _reopen(
+    ctx: Context, tables: TopicTables, subscription: Subscription, offset: int, message: Message
+) -> Pending | None:
     key, namespace = (subscription.id, offset), subscription.topic.name[0]
     if key in tables.pending:
-        return
+        return None
     copy = message._replace(value=ctx.refs.hold(namespace, message.value))
     tables.count_message(namespace, copy, 1)
     pending = Pending(READY, copy=copy, subscription=subscription)
     tables.pending.insert(key, pending)
     _enter(progress_of(subscription), offset, pending)
-    wake(ctx, tables, subscription)
+    return pending
 
 
 def finish(ctx: Context, tables: TopicTables, subscription: Subscription, offset: int) -> None:

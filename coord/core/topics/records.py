@@ -122,12 +122,14 @@ class Message(NamedTuple):
 
 
 class KnownId(NamedTuple):
-    """A message ID within its deduplication window. `digest` covers the key and the value."""
+    """A message ID within its deduplication window. `digest` covers the key and the value.
+    `request` is the ID of the request that a message to a mailbox has made, or 0."""
 
     namespace: str
     offset: int
     digest: int
     expires_at_ms: int
+    request: int = 0
 
 
 class Topic:
@@ -291,11 +293,11 @@ def pending_in(row: GivenRow) -> tuple[tuple[int, int], Pending]:
 
 
 def known_id_row(key: tuple[int, str], known: KnownId) -> Row:
-    return (*key, *known)
+    return (*key, *known) if known.request else (*key, *known[:-1])
 
 
 def known_id_in(row: GivenRow) -> tuple[tuple[int, str], KnownId]:
-    return (row[0], row[1]), KnownId(row[2], row[3], row[4], row[5])
+    return (row[0], row[1]), KnownId(*row[2:])
 
 
 def deleted_row(serial: int, namespace: str) -> Row:

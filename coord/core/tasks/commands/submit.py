@@ -417,7 +417,7 @@ def _retry(ctx: Context, tables: TaskTables, command: RetryTask) -> Rejected | T
         return task_not_finished(task)
     if task.state not in {DEAD, CANCELLED}:
         return task_finished(task)
-    refused = None if task.flow is None else tables.flows.check_retry(task)
+    refused = (tables.mail.hooks if task.flow is None else tables.flows).check_retry(task)
     if refused is not None:
         return refused
     task = tables.tasks.edit(task.serial)

@@ -51,9 +51,9 @@ def _go_on_with_redrives(ctx: Context, tables: TaskTables, max_tasks: int) -> in
 
 def may_revive(tables: TaskTables, serial: int) -> bool:
     """Return whether a dead task can return to its queue: its workflow, if it has one, must still
-    wait for it."""
+    wait for it, and a mailbox agent must not repeat its effects."""
     task = tables.tasks[serial]
-    return task.flow is None or tables.flows.check_retry(task) is None
+    return (tables.mail.hooks if task.flow is None else tables.flows).check_retry(task) is None
 
 
 def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int) -> int:

@@ -13,9 +13,9 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.names import end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read, Value, size_of
-from coord.core.mailboxes.sending import MailboxEvent
-from coord.core.mailboxes.state import GROUP_PREFIX, MailboxTables, mailbox_tables
-from coord.core.mailboxes.waking import instance_of
+from coord.core.mailboxes.instances import instance_of
+from coord.core.mailboxes.requests import MailboxEvent, failure_of
+from coord.core.mailboxes.state import GROUP_PREFIX, MailboxTables, Request, mailbox_tables
 from coord.core.state import State
 from coord.core.tasks.records import task_id_of
 from coord.core.topics.pending import available
@@ -77,11 +77,17 @@ class MailboxService:
         until, loop = backend.wait_until(call, request.wait_ms), asyncio.get_running_loop()
         caller = backend.rules.caller(call)
 
-        def reply() -> Value | None:
+        def ended() -> Request | None:
             found = self._tables.requests.get(request.request_id)
             if found is None or found.mailbox != (call.namespace, request.mailbox):
                 return None
-            return found.reply if caller is None or found.user in ("", caller.user) else None
+            if found.task or (found.reply is None and not found.failure):
+                return None
+            return found if caller is None or found.user in ("", caller.user) else None
+
+        def reply() -> Value | None:
+            found = ended()
+            return None if found is None else checked(failure_of(found) or found).reply
 
         def build(read: Read) -> pb.GetReplyResponse:
             value = reply()
@@ -91,7 +97,7 @@ class MailboxService:
         with backend.parked(call), backend.watches.watch((replied,)) as watch:
             await backend.newest()
             check_level(backend)
-            while reply() is None and await watch.wait(until - loop.time()):
+            while ended() is None and await watch.wait(until - loop.time()):
                 pass
         await call.room(size_of(reply() or b""))
         return backend.show(await backend.with_values(call, build))
@@ -132,6 +138,7 @@ class MailboxService:
         if subscription is not None:
             found = subscription_info(tables.topics, subscription, self._backend.clock.now_ms())
             info.unread, info.oldest_ms = found.lag, found.lag_ms
+            info.dead_letters = found.dead_letters
         return info
 
     async def members(self, call: Call) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agentnode import Agent, Context, PermanentError
 from coord.client import NewMessage
 from tests.support.dashboard import Page, dashboard
 from tests.support.showcase import HOSTILE
@@ -72,6 +73,25 @@ async def test_looking_at_a_mailbox_leaves_its_messages() -> None:
         await d.press(mailbox, "Send", value='{"n": 2}')
         received = [(await mailboxes.receive(HOSTILE)).json() for _ in range(2)]
         assert received == ["first", {"n": 2}]
+
+
+async def test_a_mailbox_leads_to_its_dead_letters() -> None:
+    agent, seen = Agent(), []
+
+    @agent.mailbox("m")
+    async def fail(ctx: Context) -> None:
+        seen.append(await ctx.receive())
+        raise PermanentError(HOSTILE)
+
+    async with dashboard() as d:
+        d.cluster.work(agent)
+        await d.cluster.client.mailboxes.send("m", "hello")
+        await d.cluster.advance(1)
+        letters = await d.get((await d.get("mailboxes")).link("1"))
+        assert HOSTILE in (await d.get(letters.link("1"))).text
+        await d.press(letters, "Redrive all")
+        await d.cluster.advance(1)
+        assert seen == ["hello", "hello"]
 
 
 async def test_a_user_without_access_sees_no_messages() -> None:

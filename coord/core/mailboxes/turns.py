@@ -1,0 +1,105 @@
+"""What a task's journal says about its current turn, which is everything since its last restart."""
+
+from __future__ import annotations
+
+import json
+from typing import Final, NamedTuple
+
+from coord.core.base.context import Context
+from coord.core.base.request import labels_of
+from coord.core.base.values import ref_of
+from coord.core.blobs.store import DELETED
+from coord.core.journal.state import RESTART_KEY, Entry, EntryState
+from coord.core.mailboxes.state import MailboxTables
+from coord.core.tasks.mail import mailbox_in
+from coord.core.tasks.records import Task
+from coord.core.topics.records import Message
+from coord.pointers import is_pointer, parse
+
+_NOT_DONE: Final = int(EntryState.NOT_DONE)
+_OF_A_REPLY: Final = '{"delivered"'  # begins the detail of its entry
+
+
+class Receipt(NamedTuple):
+    """A message that a task has taken. `subscription` is an ID."""
+
+    mailbox: str
+    subscription: int
+    offset: int
+    headers: dict[str, str]
+    entry: Entry
+
+
+def state_entry(tables: MailboxTables, task: Task) -> Entry | None:
+    """Return the entry with the state from which the turn began, unless that was the default."""
+    first = tables.journals.entries.get((task.serial, 1))
+    return first if first is not None and first.key == RESTART_KEY else None
+
+
+def state_version(tables: MailboxTables, task: Task) -> int:
+    """Return the fencing token of the run that wrote the task's state, or 0 for the default."""
+    entry = state_entry(tables, task)
+    return 0 if entry is None else entry.token
+
+
+def receipts(tables: MailboxTables, task: Task) -> list[Receipt]:
+    """Return the messages of the turn, without those that it has returned or a fork has copied."""
+    serial, entries = task.serial, tables.journals.entries
+    journal = tables.journals.journals.get(serial)
+    if journal is None:
+        return []
+    waits = [entries[serial, number] for number in journal.waits.values()]
+    taken = [one for one in waits if one.detail and mailbox_in(one.signal) and one.token > serial]
+    if not taken:
+        return []
+    outcomes = {entries[serial, number].outcome for number in journal.steps.values()}
+    found = []
+    for entry in taken:
+        mark = return_mark(entry.key)
+        if mark not in outcomes and ref_of(mark) not in outcomes:
+            about, mailbox = json.loads(entry.detail), mailbox_in(entry.signal)
+            headers = about.get("headers", {})
+            found.append(Receipt(mailbox, about["subscription"], about["offset"], headers, entry))
+    return found
+
+
+def return_mark(received_as: str) -> bytes:
+    """Return the outcome of the entry that records the return of a message."""
+    return json.dumps(received_as).encode()
+
+
+def has_acted(tables: MailboxTables, task: Task) -> bool:
+    """Return whether the turn has an effect, a send, a board write or a child, which another
+    instance would repeat. A reply does not count, because only the first one is delivered."""
+    serial, entries = task.serial, tables.journals.entries
+    children = tables.tasks.family.children.get(serial)
+    if children is not None and children.last() > state_version(tables, task):
+        return True
+    journal = tables.journals.journals.get(serial)
+    if journal is None:
+        return False
+    if any(entries[serial, number].state != _NOT_DONE for number in journal.effects.values()):
+        return True
+    details = [
+        entries[serial, at].detail for key, at in journal.steps.items() if key != RESTART_KEY
+    ]
+    return any(one and not one.startswith(_OF_A_REPLY) for one in details)
+
+
+def content_of(tables: MailboxTables, task: Task, entry: Entry) -> int:
+    """Return the blob content that an entry points to, or 0 if there is none or it was deleted."""
+    value = entry.outcome
+    if not (isinstance(value, bytes) and is_pointer(value)):
+        return 0
+    blob = tables.tasks.blobs.owned.get((task.serial, parse(value).name))
+    return DELETED if blob is None else blob.content
+
+
+def message_in(ctx: Context, tables: MailboxTables, task: Task, entry: Entry) -> Message | None:
+    """Return the message that an entry holds, or None if an operator has deleted its blob."""
+    about, content = json.loads(entry.detail), content_of(tables, task, entry)
+    if is_pointer(entry.outcome) and content == DELETED:
+        return None
+    key, message_id = about.get("key", ""), about.get("message_id", "")
+    headers, wall_ms = labels_of(about.get("headers", {})), about.get("sent_unix_ms", 0)
+    return Message(entry.outcome, key, message_id, headers, ctx.now_ms, wall_ms, content)
