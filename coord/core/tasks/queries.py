@@ -21,6 +21,7 @@ from coord.core.tasks.causes import error_text
 from coord.core.tasks.creation import trace_of
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.explain.blockers import blocked_count, workers_of
+from coord.core.tasks.extensions import queue_scope
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.mail import shown_signals
 from coord.core.tasks.parking import parked_reason
@@ -364,6 +365,8 @@ class QueueInfo(NamedTuple):
     cached_results: int
     cache_hits_total: int
     cache_misses_total: int
+    evictable_tasks: int
+    evictable_bytes: int
 
 
 def claimable(state: State, queues: Sequence[str], namespace: str = DEFAULT_NAMESPACE) -> bool:
@@ -400,6 +403,7 @@ def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
     """Return a queue and its figures."""
     oldest_ms = oldest_ready_since_ms(state.task_tables, queue)
     retries = state.task_tables.retries.get(queue.name)
+    evictable = state.task_tables.extensions.pool(queue_scope(queue.name))
     return QueueInfo(
         queue=queue.name[1],
         paused=queue.paused,
@@ -437,6 +441,8 @@ def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
         cached_results=queue.cached_results,
         cache_hits_total=queue.cache_hits_total,
         cache_misses_total=queue.cache_misses_total,
+        evictable_tasks=evictable.tasks,
+        evictable_bytes=evictable.size,
     )
 
 
