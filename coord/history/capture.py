@@ -263,6 +263,7 @@ class Capture:
         numbers = () if journal is None else range(1, journal.last + 1)
         return [
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal)
+            + ((e.detail,) if e.detail and e.is_discarded else ())
             for e in self._journal.entries.records([(serial, number) for number in numbers])
         ]
 

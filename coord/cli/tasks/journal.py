@@ -16,7 +16,6 @@ from coord.client import JournalEntry, JournalState
 from coord.client.journal import PAGE_ENTRIES
 from coord.client.journal_types import (
     PARKED_KEY,
-    RESOLVED_KEY,
     discarded_as,
     is_discarded,
     summary_of,
@@ -33,6 +32,7 @@ _WORDS: Final = {
     JournalState.WAITED: ("wait", "done"),
     JournalState.TIMED_OUT: ("wait", "timed-out"),
 }
+_NOTES: Final = ("parked;", "resolved;", "path;", "pending;", "patched;")
 ENTRY_ROW: Final = (
     Column("number", rank=4),
     "kind",
@@ -124,7 +124,7 @@ def _words(entry: JournalEntry) -> tuple[str, str]:
     """Return kind and state in words. A newer cluster may have others."""
     if is_discarded(entry):
         return discarded_as(entry)[0], "discarded"
-    if entry.stored_key.startswith((PARKED_KEY, RESOLVED_KEY)):
+    if entry.hint.startswith(_NOTES):
         return "note", "done"
     return _WORDS.get(entry.state, ("unknown", "unknown"))
 

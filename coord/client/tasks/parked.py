@@ -81,7 +81,7 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
         lines = [f"discard {_named(one)}" for one in change.discards]
         lines += [f"discard unread signals named {name}" for name in change.signals]
         return lines + [
-            f"pass {_named(one)}: it has happened, and can happen again if its call has changed"
+            f"pass {_named(one)}: it is not undone, and a changed call without a key can repeat it"
             for one in change.passes
         ] or ["run the new calls"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]

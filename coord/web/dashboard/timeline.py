@@ -99,6 +99,8 @@ def step_rows(
     for entry in entries:
         if entry.hint.startswith("output;"):  # the page shows it as the task's output
             continue
+        if entry.hint.startswith(("path;", "pending;")):  # only a replay needs these
+            continue
         note, tone = _ENTRIES.get(entry.state, ("unknown", "idle"))
         if entry.hint.startswith("failed;"):
             note, tone = "failed", "bad"

@@ -66,6 +66,7 @@ EXTRA = {
     "coord queue set": ["--retention-policy", "refuse"],
     "coord schedule backfill": ["--from", "1h"],
     "coord schedule put": ["--every", "1h", "--queue", "q"],
+    "coord task resolve": ["--all", "--keep"],
     **{
         f"coord {kind} bulk {action}": ["--all"]
         for kind in ("task", "workflow")
