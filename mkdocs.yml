@@ -41,6 +41,7 @@ nav:
           - guides/caching.md
           - guides/testing.md
           - guides/deploying.md
+          - guides/changed-code.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md

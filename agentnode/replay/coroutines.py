@@ -448,8 +448,13 @@ class DurableCall:
             await self._hold(self._turn)
             run.replayed(position)
         else:
+            await self._check_race()
             await self._record_cancellation()
         run.raising(slot, error)
+
+    async def _check_race(self) -> None:
+        if self._run.guard is not None:
+            await self._run.guard.check_race(self._origin)
 
     async def _record_cancellation(self) -> None:
         run, is_wait = self._run, self._call.kind is Kind.WAIT
@@ -528,6 +533,7 @@ class DurableCall:
                     timer.cancel()
                 run.order.resume()
         if not may_run:
+            await self._check_race()
             run.break_with(
                 ReplayError(
                     f"the handler cancelled {self._call} before, but now waits for it. Keep the"

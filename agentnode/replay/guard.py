@@ -50,6 +50,7 @@ class _Run(Protocol):
     branches: Branches
     order: Order
     source: str
+    replayed_to: int
 
     def check(self) -> None: ...
 
@@ -67,6 +68,7 @@ class Guard:
         self.change: Change | None = None
         self._added: list[Visit] = []
         self._trying: dict[Visit, None] = {}  # changed steps whose outcomes are still unknown
+        self._held: dict[Visit, float] = {}  # new calls, and how far the others have replayed
         self._new_waits: deque[Visit] = deque()
         self._joining: dict[str, Visit] = {}  # the next commitment puts them on the path
         self._notes = itertools.count(1)
@@ -146,13 +148,19 @@ class Guard:
                 return [fact for fact in found if not self._is_excused(fact, visit)]
             return found
 
+        def has_rivals(until: float) -> bool:
+            self._held[visit] = until
+            return bool(rivals(until))
+
+        self._held[visit] = 0
         try:
-            until = await self._catch_up(visit, self.past.horizon, rivals)
+            until = await self._catch_up(visit, self.past.horizon, has_rivals)
             found = await self._certain(visit, lambda: rivals(until))
         except asyncio.CancelledError:  # the handler may see this in place of a recorded outcome
             visit.skipped = rivals(math.inf)
             self._added.append(visit)
             raise
+        del self._held[visit]
         if found:
             likely = comparison.counterparts(visit, found)
             if not self._may_try(visit, likely):
@@ -239,6 +247,26 @@ class Guard:
             ]
             how = "has other arguments and another outcome"
             await self._park(visit, parking.changed_call(visit, [*missed, first][0], rivals, how))
+
+    async def check_race(self, origin: Origin) -> None:
+        """Park the run if a race or timeout ends differently because a new step has kept its branch
+        from a recorded one. Recording the new end would spoil the journal for a rollback."""
+        comparison = self._comparison
+        for visit, until in self._held.items():
+            overdue = [
+                fact
+                for fact in comparison.missed(visit, max(until, self._run.replayed_to))
+                if _may_replace(visit, fact) and comparison.is_own(fact, visit)
+            ]
+            is_edit = overdue and (
+                overdue[0].function != visit.function
+                or not comparison.is_same_code(overdue[0], visit)
+            )
+            if is_edit and self._run.branches.is_unique(visit.origin.branch):
+                self.change = self.change or parking.replaced_steps([visit], overdue)
+                break
+        if self.change is not None:
+            await self._run.park(origin)
 
     # ---- commitments
 

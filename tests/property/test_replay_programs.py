@@ -8,6 +8,8 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from agentnode.replay.comparison import Comparison
+from tests.support.edit_trials import run_edited
 from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench
 
@@ -15,6 +17,7 @@ STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
 FAILED_ONCE = (504, 824, 1890, 2423, 2527, 2895, 2899, 5741, 10357, 11779, 61499)
 FAILED_ONCE += (101326, 102574, 102857, 104618, 106804, 204059, 212247, 212832)
 FAILED_ONCE += (313701, 313965, 411347, 412837)
+EDIT_FAILED_ONCE = (34, 41, 53, 122)
 SEEDS = st.integers(0, 2**32)
 
 
@@ -61,6 +64,18 @@ async def test_programs_with_messages_interrupted_at_random_points():
     async with bench() as one:
         for seed in range(15):
             await one.interrupt_messages_at_random(seed)
+
+
+@pytest.mark.slow
+async def test_edited_programs_keep_their_past_or_are_parked():
+    endings = {(await run_edited(seed))[1] for seed in [*range(30), *EDIT_FAILED_ONCE]}
+    assert endings == {"continued", "rolled back", "kept", "rerun"}
+
+
+async def test_the_trials_notice_an_edit_that_goes_undetected(monkeypatch):
+    monkeypatch.setattr(Comparison, "missed", lambda *_: [])
+    with pytest.raises(AssertionError, match="continued, and saw"):
+        await run_edited(41)
 
 
 def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():

@@ -26,6 +26,7 @@ WITH_TESTS = [
     WORKFLOWS,
     MAPS,
     DEPLOYING,
+    Page("guides/changed-code.md"),
     Page("guides/workflow-failures.md"),
     Page("guides/workflow-cleanup.md"),
     Page("guides/keys.md"),
