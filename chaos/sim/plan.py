@@ -120,6 +120,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.1, storm_s=5.0),
         Profile("topics", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
                 late=0.1, think_s=0.1, storm_s=5.0, chunk_bytes=8_000),
+        Profile("mailboxes", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
+                late=0.1, think_s=0.05, storm_s=5.0, chunk_bytes=8_000),
         Profile("watches", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
                 (1, 20), late=0.1, clients=2, storm_s=6.0, calm_s=9.0),
         Profile("schedules", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
@@ -304,7 +306,12 @@ def make_plan(
 def _level_of(seed: int, nodes: int, profile: Profile) -> int:
     """Draw a feature level: usually the highest, sometimes that of a release."""
     rng = Random(f"level/{seed}/{nodes}")
-    at_highest = profile.workflows or profile.name in ("schedules", "topics", "watches")
+    at_highest = profile.workflows or profile.name in (
+        "mailboxes",
+        "schedules",
+        "topics",
+        "watches",
+    )
     if at_highest or rng.random() >= RELEASED_SHARE:
         return HIGHEST_LEVEL
     return rng.choice(RELEASED_LEVELS)

@@ -33,6 +33,7 @@ from coord.core.base.values import same_content
 from coord.core.schedules.records import SCHEDULE_LABEL
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
+from coord.core.tasks.mail import served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import TaskState
 
@@ -170,8 +171,8 @@ class Promises:
 
 def _is_first_of_its_type(task: Task) -> bool:
     """Return whether no other task has the type of this one, unless it was submitted twice. The
-    tasks of a gang share a type, and so do those of workflows and schedules."""
-    if task.flow is not None or SCHEDULE_LABEL in dict(task.labels):
+    tasks of a gang share a type, and so do those of workflows, schedules and mailbox agents."""
+    if task.flow is not None or served_mailbox(task) or SCHEDULE_LABEL in dict(task.labels):
         return False
     demands = None if task.needs is None else task.needs.demands
     return demands is None or demands.gang in {0, task.serial}

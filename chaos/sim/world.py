@@ -28,6 +28,7 @@ from chaos.sim.promises import Promises, history_digest
 from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
+from chaos.sim.workloads.mailboxes import MailboxClient, check_mailbox
 from chaos.sim.workloads.rules import Warden
 from chaos.sim.workloads.schedules import Deployers
 from chaos.sim.workloads.topics import TopicsClient, check_topic
@@ -41,7 +42,11 @@ PROGRESS_S = 4.0  # the time after the healing within which a write must be ackn
 REST_S = 1.5  # the time before the end of the run in which clients begin nothing new
 LOSS = 0.004  # share of the requests and replies that are lost between clients and nodes
 REFUSAL = (StorageDamagedError,)
-_CLIENTS: dict[str, type[SimClient]] = {"grants": GrantsClient, "topics": TopicsClient}
+_CLIENTS: dict[str, type[SimClient]] = {
+    "grants": GrantsClient,
+    "mailboxes": MailboxClient,
+    "topics": TopicsClient,
+}
 
 
 @dataclass(slots=True)
@@ -217,6 +222,8 @@ class World:
         self.promises.check_history()
         if any(isinstance(client, TopicsClient) for client in self.clients):
             check_topic(self.promises.events, self.invariants.machine.state)
+        if any(isinstance(client, MailboxClient) for client in self.clients):
+            check_mailbox(self.promises.events, self.invariants.machine.state)
         if self.keys is not None:
             self.keys.check(leaders[0])
 

@@ -17,6 +17,7 @@ from chaos.sim.plan import SimPlan
 from coord.core.scheduling.needs import ORDERED
 from coord.core.state import State
 from coord.core.tasks.legacy import KEYS_LEVEL
+from coord.core.tasks.mail import served_mailbox
 from coord.core.workflows.state.records import EventKind
 from coord.core.workflows.state.tables import flow_tables
 from coord.pb import scheduling_pb2
@@ -81,6 +82,8 @@ def check_order(state: State) -> None:
 def _runs(state: State) -> Iterator[_Run]:
     """Yield the tasks, and then the workflows, each in submission order."""
     for _, task in sorted(state.tasks.items()):
+        if served_mailbox(task):  # these are retried, so an older one may rightly run later
+            continue
         if task.needs is not None and task.needs.concurrency_strategy in ORDERED:
             ended = task.mod_revision if task.finished else _NEVER
             key = ("task", task.needs.concurrency_key)

@@ -7,6 +7,7 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant, mutant
 
 _AGENTS: Final = "tests/unit/testing/test_mailbox_agents.py"
+_FAILURES: Final = "tests/unit/testing/test_mailbox_failures.py"
 _MAILBOXES: Final = "tests/unit/testing/test_mailboxes.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -44,6 +45,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "self.news.append((namespace, mailbox_in(key)))",
         "pass",
         f"{_AGENTS}::test_a_message_that_arrives_as_the_agent_ends_starts_another",
+    ),
+    mutant(
+        "retried-instance-overwrites-newer-state",
+        "coord/core/mailboxes/succession.py",
+        "resumes = len(letters) == len(own) and version == current_version(tables, name)",
+        "resumes = len(letters) == len(own)",
+        f"{_FAILURES}::test_a_retry_after_newer_state_hands_its_message_over",
     ),
     mutant(
         "two-instances-of-an-agent-run",
