@@ -57,6 +57,7 @@ nav:
           - guides/workflow-cleanup.md
       - Messages and shared state:
           - guides/mailboxes.md
+          - guides/mailbox-failures.md
           - guides/topics.md
           - guides/subscribers.md
           - guides/board.md

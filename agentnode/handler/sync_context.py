@@ -301,7 +301,8 @@ class TaskContext(BaseContext):
     ) -> Any:
         """Send a message to a mailbox, and return the value of the first reply. The task suspends
         while it waits. Raises WaitTimeoutError after `timeout_ms`; the message stays in the mailbox
-        until it is received. See `send` and `receive`."""
+        until it is received. Raises TaskFailedError if the task that received it dies or is
+        cancelled first. See `send` and `receive`."""
         return blocking(self._messages().request(mailbox, value, returns, timeout_ms, key))
 
     def reply(self, message: Message[Any], value: Any) -> bool:

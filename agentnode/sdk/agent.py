@@ -137,7 +137,8 @@ class Agent:
 
         A message to `support` or `support/KEY` starts the task, unless that mailbox already has an
         unfinished one. The task reads its mailbox with `ctx.receive()`. Its parameters need
-        defaults, and `ctx.restart` replaces them. The options are those of `task`.
+        defaults, and `ctx.restart` replaces them. If the task dies or is cancelled, the next one
+        keeps them, and its message becomes a dead letter. The options are those of `task`.
         """
         if not isinstance(mailbox, str):
             raise TypeError('write the decorator with a name: @agent.mailbox("support")')

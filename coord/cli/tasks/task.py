@@ -190,6 +190,10 @@ async def retry(cli: Remote, task_id: TaskId) -> None:
     async with cli.client() as client:
         state = await client.tasks.retry(task_id)
     report_state(cli, task_id, state_name(state))
+    if state is TaskState.CANCELLED:
+        note("its mailbox agent has continued without it, and now gets its remaining dead letters")
+    elif state is TaskState.DEAD:
+        note("its mailbox agent would repeat its effects: see `coord mailbox dead-letters`")
 
 
 @remote(app, "fork")

@@ -415,7 +415,9 @@ class Tasks:
         return self._loop.run(self._inner.cancel(task_id, reason, timeout_ms=timeout_ms))
 
     def retry(self, task_id: str, *, timeout_ms: int | None = None) -> TaskState:
-        """Requeue a dead or cancelled task with a fresh set of attempts."""
+        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. If
+        it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and its
+        dead letters are delivered again."""
         return self._loop.run(self._inner.retry(task_id, timeout_ms=timeout_ms))
 
     def fork(

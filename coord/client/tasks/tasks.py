@@ -427,7 +427,9 @@ class Tasks(HeldTasks):
         return TaskState((await self._core.write(CANCEL_TASK, build, timeout_ms)).state)
 
     async def retry(self, task_id: str, *, timeout_ms: int | None = None) -> TaskState:
-        """Requeue a dead or cancelled task with a fresh set of attempts."""
+        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state.
+        If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
+        its dead letters are delivered again."""
 
         def build(header: common_pb2.RequestHeader) -> pb.RetryTaskRequest:
             return pb.RetryTaskRequest(header=header, task_id=task_id)

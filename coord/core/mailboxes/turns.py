@@ -69,8 +69,8 @@ def return_mark(received_as: str) -> bytes:
 
 
 def has_acted(tables: MailboxTables, task: Task) -> bool:
-    """Return whether the turn has an effect, a send, a board write or a child, which another
-    instance would repeat. A reply does not count, because only the first one is delivered."""
+    """Return whether the turn has an effect, a send, a board write, an approval or a child, which
+    another instance would repeat. A reply does not count, because only the first is delivered."""
     serial, entries = task.serial, tables.journals.entries
     children = tables.tasks.family.children.get(serial)
     if children is not None and children.last() > state_version(tables, task):

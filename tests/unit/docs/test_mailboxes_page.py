@@ -1,4 +1,4 @@
-"""The snippets of docs/guides/mailboxes.md."""
+"""The snippets of docs/guides/mailboxes.md and mailbox-failures.md."""
 
 from __future__ import annotations
 
@@ -34,3 +34,18 @@ async def test_the_snippets_run(cluster: LocalCluster) -> None:
     assert [one.json() for one in (await client.topics.read("invoices")).messages] == [{"total": 5}]
     assert (await client.topics.get("orders")).subscriptions[0].lag == 0
     assert (await client.mailboxes.list("audit"))[0].unread == 1
+
+
+async def test_a_failed_message_is_redriven(cluster: LocalCluster) -> None:
+    guide, client = Page("guides/mailbox-failures.md").module(), cluster.client
+    run = Shell(client.endpoints).run
+    cluster.work(guide.agent)
+    assert await guide.shop(client) == ["tea", "milk"]
+    assert (await run("coord mailbox list")).split()[-1] == "1"
+    assert "jam is sold out" in await run("coord mailbox dead-letters cart/ann")
+    guide.stock.add("jam")
+    await client.mailboxes.send("cart/ann", "ham")
+    await run("coord mailbox redrive cart/ann --offset 2")
+    reply = await client.mailboxes.request("cart/ann", "tea")
+    assert reply.json() == ["tea", "milk", "jam", "tea"]
+    assert "1 dead letter discarded" in await run("coord mailbox discard cart/ann --all")

@@ -243,7 +243,11 @@ def _text_of(chunk: object) -> str:
 
 @section.action("task/retry")
 async def retry(visit: Visit) -> str:
-    await visit.client.tasks.retry(task_id := visit.required("id"))
+    state = await visit.client.tasks.retry(task_id := visit.required("id"))
+    if state is TaskState.CANCELLED:
+        return f"The agent has continued without {task_id}, and gets its remaining dead letters."
+    if state is TaskState.DEAD:
+        return f"The agent would repeat the effects of {task_id}. See its mailbox's dead letters."
     return f"Requeued task {task_id}."
 
 
