@@ -20,6 +20,7 @@ from agentnode.replay.slots import Address, Note
 _FOLLOW_UP: Final = re.compile(
     r"(step|wait) (child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+$|\$(reply|mailbox):)"
 )
+_NO_RERUN: Final = dict.fromkeys(("drop", "signals", "passes", "passed"), list[int]())
 
 
 class Change(NamedTuple):
@@ -27,7 +28,7 @@ class Change(NamedTuple):
     the new calls, each with the outcome that it would get, if any."""
 
     reason: str
-    first: Fact
+    first: Fact | None  # None for a change that an adapter has found inside its framework
     calls: Sequence[tuple[Visit, Fact | None]]
 
 
@@ -64,12 +65,13 @@ def note_of(change: Change, past: Past, history: History, source: str) -> dict[s
     """Return the content of the note."""
     pairs = [(visit, fact) for visit, fact in change.calls if fact is not None]
     paired = {fact for _, fact in pairs}
-    later = past.open_facts(change.first.marks.scope, past.horizon)
+    first = change.first
+    later = past.open_facts(first.marks.scope, past.horizon) if first else ()
     return {
         "reason": change.reason,
         "pairs": [{"call": str(visit), "recorded": fact.position} for visit, fact in pairs],
         "later": [fact.position for fact in later if fact not in paired],
-        **_rerun(change.first.position, past, history),
+        **(_rerun(first.position, past, history) if first else _NO_RERUN),
         # The rest is for the replay after --keep.
         "source": source,
         "renamed": {visit.function or visit.slot.scope: fact.function for visit, fact in pairs},
