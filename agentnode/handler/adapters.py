@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import NoReturn
 
 from agentnode.errors import ReplayError
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.calls import Kind
+from agentnode.replay.parking import Change
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -17,6 +19,34 @@ def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
             yield key, found.entry.outcome
 
 
-def stop_changed_run(ctx: BaseContext, reason: str) -> NoReturn:
-    """Stop a run that the deployed code cannot continue, even if the handler catches the error."""
-    ctx._run.break_with(ReplayError(reason))
+def source_of(ctx: BaseContext) -> str:
+    """Return a mark that changes with the handler's file and the agent's version."""
+    return ctx._run.source
+
+
+def parks_on_change(ctx: BaseContext) -> bool:
+    """Return whether this is a replay that changed code would park."""
+    return ctx._run.guard is not None
+
+
+async def park(ctx: BaseContext, reason: str) -> NoReturn:
+    """Park a run that the deployed code cannot continue, or fail it if it may not be parked."""
+    run = ctx._run
+    if run.guard is not None:
+        run.check()
+        run.guard.change = run.guard.change or Change(reason, None, [])
+        await run.park(run.origin())
+    run.break_with(ReplayError(reason))
+
+
+def was_parked(ctx: BaseContext, reason: str) -> bool:
+    """Return whether the run was last parked for this reason."""
+    guard = ctx._run.guard
+    note = None if guard is None else guard.past.parked
+    return note is not None and json.loads(note.outcome)["reason"] == reason
+
+
+def is_kept(ctx: BaseContext, reason: str) -> bool:
+    """Return whether an operator has answered this reason for parking with `--keep`."""
+    guard = ctx._run.guard
+    return guard is not None and any(note["reason"] == reason for note in guard.past.keeps)

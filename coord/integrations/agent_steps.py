@@ -74,10 +74,15 @@ class AgentSteps:
         label = _label(name, call_id)
         return f"{label}#{self._counts[label] + 1}@{self._run_id}"
 
-    def has_recorded(self, name: str) -> bool:
-        """Return whether an operation of this name is recorded, with any call ID."""
-        label = _label(name, "")
-        return any(key.startswith((f"{label}[", f"{label}#")) for key in self.recorded)
+    def will_replay(self, name: str) -> bool:
+        """Return whether a recorded operation of this name, with any call ID, is still to come."""
+        own = _label(name, "")
+        labels = (key.rpartition("#")[0] for key in self.recorded if key.startswith(own))
+        return any(
+            f"{label}#{self._counts[label] + 1}@{self._run_id}" in self.recorded
+            for label in labels
+            if label == own or label.startswith(f"{own}[")
+        )
 
     async def step(self, key: str, body: Callable[[], Awaitable[Any]]) -> Any:
         """Run `body`, which returns JSON data, or return its recorded outcome."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 import uuid
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from langchain_core.callbacks import BaseCallbackHandler
@@ -17,10 +17,12 @@ from langchain_core.messages import AIMessage
 from langchain_core.runnables.config import merge_configs
 from langgraph.errors import is_invalid_resume
 from langgraph.types import Command
-from pydantic_core import to_jsonable_python
 
 from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
+from agentnode.handler.adapters import is_kept, park, parks_on_change, source_of, was_parked
 from coord.client.durations import Duration
+from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
+from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
 from coord.integrations.langgraph.saver import CoordSaver
 from coord.integrations.usage import Budgets, charge_usage, check_budgets, rate_limits
 
@@ -52,7 +54,8 @@ async def run_graph(
     An `interrupt` suspends the task until it gets a signal, whose value is the answer. The signal
     is named `signal`, or after the interrupt's ID. WaitTimeoutError is raised after `timeout_ms`.
     The wait starts again if `accept(question, answer)` is false, or if the answer does not match
-    the interrupt's `response_schema`.
+    the interrupt's `response_schema`. If a deploy changes the question, it is asked again. If the
+    graph no longer asks it, the task is parked.
 
     The text of the models' answers and each interrupt go to `ctx.emit`, unless `stream` is false.
     Their token usage is charged to `budget`, and their rate-limit errors raise `Overloaded`.
@@ -61,7 +64,7 @@ async def run_graph(
         raise PermanentError(
             "run_graph needs the context of an async handler as its first argument"
         )
-    graph = _checked(graph)
+    graph, code = _checked(graph), fingerprint_of(graph, source_of(ctx))
     given = dict((config or {}).get("configurable") or {})
     if given.get("checkpoint_id"):
         raise PermanentError(
@@ -79,7 +82,7 @@ async def run_graph(
     run_id, start = await ctx.step(begin_graph, None if named is None else str(named))
     thread = f"{ctx.task_id}-{run_id}" if named is None else str(named)
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
-    run = _Run(ctx, graph, input, config, context, stream, run_id, start)
+    run = _Run(ctx, graph, input, config, context, stream, run_id, start, code)
     answers: dict[str, Any] = {}
     while True:
         turn = await ctx.step(run.turn, answers, key=f"langgraph/{run.id}/{run.turns}")
@@ -89,8 +92,9 @@ async def run_graph(
                 await saver.adelete_thread(thread)
             form, data = turn["output"]
             return saver.serde.loads_typed((form, base64.b64decode(data)))
-        answers = {}
+        answers, run.asking_code = {}, turn.get("code")
         for question in turn["interrupts"]:
+            run.questions[question["id"]] = question["value"]
             key = f"langgraph/{run.id}/{run.turns}/{question['id']}"
             answers[question["id"]] = await run.answer(question, key, signal, accept, timeout_ms)
 
@@ -152,7 +156,10 @@ class _Run:
     stream: bool
     id: str
     start: str
+    code: Fingerprint
     turns: int = 0
+    asking_code: Fingerprint | None = None  # that of the last turn; release 0.3.0 recorded none
+    questions: dict[str, Any] = field(default_factory=dict)  # as last shown, by interrupt ID
 
     @property
     def thread(self) -> str:
@@ -160,10 +167,12 @@ class _Run:
 
     async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
         with rate_limits():
-            if await self._has_begun():
-                output, interrupts = await self._resume(answers)
-            else:
+            if not await self._has_begun():
                 output, interrupts = await self._invoke(self.input)
+            elif answers and self.asking_code != self.code and parks_on_change(self.ctx):
+                output, interrupts = await self._resume_after_deploy(answers)
+            else:
+                output, interrupts = await self._resume(answers)
         if not interrupts:
             form, data = self.graph.checkpointer.serde.dumps_typed(output)
             return {"interrupts": [], "output": [form, base64.b64encode(data).decode()]}
@@ -173,7 +182,7 @@ class _Run:
                 self.ctx.emit({"interrupt": question})
             except ValueError:  # too large; the journal has it
                 self.ctx.emit({"interrupt": {"id": question["id"]}})
-        return {"interrupts": questions}
+        return {"interrupts": questions, "code": self.code}
 
     async def answer(
         self,
@@ -223,6 +232,37 @@ class _Run:
             f"thread {self.thread!r} was continued by another run while this one was unfinished:"
             " give the tasks of a thread one concurrency key, with strategy='ordered' (the options"
             " of @agent.task apply only to the function's own submit, not to the CLI, HTTP or MCP)"
+        )
+
+    async def _resume_after_deploy(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
+        """Resume with each answer bound to its question. Unchanged code is not checked, because it
+        may put the time in a question, or ask only until some condition is met."""
+        needed = {one for one in answers if not is_kept(self.ctx, self._why_parked(one))}
+        guard = AnswerGuard(self.questions)
+        try:
+            await self._check_nodes(needed)
+            graph = await guard.attach(self.graph, self.thread, needed)
+            output, interrupts = await replace(self, graph=graph)._resume(answers)
+            guard.check_end(interrupts)
+        except SkippedQuestionError as error:
+            await park(self.ctx, self._why_parked(error.args[0]))
+        return output, interrupts
+
+    async def _check_nodes(self, needed: set[str]) -> None:
+        """Do not start a waiting node that may act without asking: one that has lost a call of
+        `interrupt`, or that has skipped its question before."""
+        before = self.asking_code["interrupts"] if self.asking_code else {}
+        for task in (await self.graph.aget_state(_latest_of(self.thread))).tasks:
+            asks_less = self.code["interrupts"].get(task.name, 0) < before.get(task.name, 0)
+            for question in sorted(needed.intersection(one.id for one in task.interrupts)):
+                if asks_less or was_parked(self.ctx, self._why_parked(question)):
+                    raise SkippedQuestionError(question)
+
+    def _why_parked(self, question: str) -> str:
+        return (
+            f"version {self.code['digest']} of the graph may ignore the answer to interrupt"
+            f" {question} ({self.questions[question]!r:.100}), because its node was removed or asks"
+            " fewer questions. --keep continues anyway; --rerun cannot rewind a graph"
         )
 
     async def _resume(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
@@ -276,11 +316,7 @@ def _latest_of(thread: str) -> dict[str, Any]:
 
 
 def _question(interrupt: Any) -> dict[str, Any]:
-    question = {"id": interrupt.id, "value": _as_json(interrupt.value)}
+    question = {"id": interrupt.id, "value": as_json(interrupt.value)}
     if interrupt.response_schema is not None:
-        question["response_schema"] = _as_json(interrupt.response_schema)
+        question["response_schema"] = as_json(interrupt.response_schema)
     return question
-
-
-def _as_json(value: Any) -> Any:
-    return to_jsonable_python(value, bytes_mode="base64", inf_nan_mode="null", fallback=repr)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import copy
 import dataclasses
+import re
 from datetime import timedelta
 from typing import Any, Final
 
 from agents import Agent, AgentsException, Model, RunConfig, Runner, RunResult, RunState
 
 from agentnode import PermanentError
+from agentnode.handler.adapters import park, parks_on_change
 from coord.client import CoordError
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.openai_agents import approvals
@@ -21,6 +23,7 @@ from coord.integrations.openai_agents.tools import journaled_tool
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _ORIGINAL: Final = "_coord_original"
+_UNKNOWN_TOOL: Final = re.compile(r"Tool (\S+) not found in agent ")
 
 
 async def run_agent(
@@ -72,10 +75,24 @@ async def run_agent(
     except AgentsException as error:
         if isinstance(cause := unwrapped(error), (CoordError, *FOR_THE_WORKER)):
             raise cause from cause.__cause__
+        await _park_for_removed_tool(run.steps, error)
         raise
     finally:
         if not isinstance(run_config, RunConfig) and "model_provider" not in (run_config or {}):
             await config.model_provider.aclose()
+
+
+async def _park_for_removed_tool(steps: AgentSteps, error: Exception) -> None:
+    """Park the run if the SDK misses a tool whose recorded call is yet to be replayed."""
+    found = _UNKNOWN_TOOL.match(str(error))
+    if found is None or not parks_on_change(steps.ctx):
+        return
+    if any(steps.will_replay(f"{kind}:{found[1]}") for kind in ("approval", "tool")):
+        await park(
+            steps.ctx,
+            f"the agent no longer has the tool {found[1]!r}, which this run has called: only code"
+            " with that tool can continue it",
+        )
 
 
 def _check_arguments(agent: object, given: object, session: object, config: RunConfig) -> None:

@@ -69,7 +69,7 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
     # A deploy may have added or removed the requirement, but recorded calls keep theirs. Other
     # tools get no policy, because the SDK then asks about every call with malformed arguments.
     contrary = "tool" if tool.needs_approval else "approval"
-    if callable(tool.needs_approval) or steps.has_recorded(f"{contrary}:{tool.name}"):
+    if callable(tool.needs_approval) or steps.will_replay(f"{contrary}:{tool.name}"):
         journaled.needs_approval = needs_approval
     return journaled
 

@@ -17,7 +17,7 @@ from pydantic_ai.durable_exec import JSON_CODEC
 from pydantic_ai.exceptions import ApprovalRequired, SkipToolExecution
 from pydantic_ai.external_events import ExternalEventError
 
-from agentnode.handler.adapters import stop_changed_run
+from agentnode.handler.adapters import park
 from coord.integrations.agent_steps import AgentSteps, digest
 from coord.integrations.pydantic_ai.decisions import FIELDS, Asker, collect, signal_of
 
@@ -88,7 +88,7 @@ class Approvals:
         deploy. Raises the framework's exceptions to skip or defer the call."""
         tool, call_id = ctx.tool_name, ctx.tool_call_id or ""
         if call_id in self._finished and key not in self.steps.recorded:
-            self._stop(tool, "has already run in another toolset")
+            await self._park(tool, "has already run in another toolset")
         if call_id in self._decided:
             return
         for request in reversed(self._requests.get(self._turn, ())):
@@ -114,7 +114,7 @@ class Approvals:
             raise SkipToolExecution(decision or ToolDenied())
         is_edited = isinstance(decision, ToolApproved) and decision.override_args is not None
         if (is_edited or ctx.tool_call_id in results.calls) and key not in self.steps.recorded:
-            self._stop(ctx.tool_name, "was answered with other arguments or with a result")
+            await self._park(ctx.tool_name, "was answered with other arguments or with a result")
         return decision is not None
 
     async def _ask(
@@ -169,9 +169,9 @@ class Approvals:
         data = self.steps.recorded.get(key)
         return data is not None and json.loads(data)["result"].get("kind") in _DEFERRALS
 
-    def _stop(self, tool: str, what: str) -> NoReturn:
-        stop_changed_run(
+    async def _park(self, tool: str, what: str) -> NoReturn:
+        await park(
             self.steps.ctx,
             f"a call of tool {tool!r} {what}, and a deploy has changed whether it needs an"
-            " approval: continue the task with the previous code",
+            " approval: only a rollback can continue this run",
         )

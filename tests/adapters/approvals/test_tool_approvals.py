@@ -16,7 +16,6 @@ from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.models.function import FunctionModel
 
 from agentnode import Agent, Retry, current_context, days
-from coord.client import TaskFailedError
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import run_agent
 from coord.integrations.pydantic_ai import CoordDurability
@@ -41,6 +40,7 @@ class Desk:
         async def serve() -> str:
             return await getattr(self, framework)()
 
+        self.app = app
         cluster.work(app)
         self.cluster, self.handle = cluster, await serve.submit()
         await cluster.advance(10)
@@ -144,7 +144,7 @@ DEPLOYS = {
     "one of two ungated": ("ab", "AB", [], "aB", [False], "a0 b0", ""),
     "finished tool gated": ("a b a", "aB", [], "AB", [True, False], "b1 a2", "a0 b1"),
 }
-# The OpenAI SDK fails a run that calls an unknown tool.
+# The OpenAI SDK cannot continue a run that calls an unknown tool.
 UNKNOWN_TOOLS = {
     "approved tool removed": ("a b", "AB", [True], "B", [False], "a0 b1", "a0"),
     "one of two removed": ("ab", "AB", [], "B", [True], "a0 b0", "b0"),
@@ -215,8 +215,19 @@ async def test_an_ungated_call_does_not_run_with_arguments_that_were_overridden(
     desk.tools = "a"
     edited = {"kind": "tool-approved", "override_args": {"turn": 7}}
     await desk.answer({"approvals": {"a0": edited}})
-    with pytest.raises(TaskFailedError, match="tool 'a' was answered with other arguments"):
-        await desk.outcome()
+    task = await cluster.client.tasks.get(desk.handle.task_id)
+    assert "tool 'a' was answered with other arguments" in task.parked
     desk.tools = "A"
-    await cluster.client.tasks.retry(desk.handle.task_id)
+    cluster.work(desk.app)
     assert await desk.outcome() == ("a0", "a7")
+
+
+@pytest.mark.parametrize("left", ["a", "B"])
+async def test_a_removed_tool_parks_an_openai_run_until_it_is_restored(cluster, left):
+    desk = await Desk("a b", "aB").start(cluster, "openai")
+    desk.tools = left
+    await desk.answer(False)
+    assert "no longer has the tool" in (await cluster.client.tasks.get(desk.handle.task_id)).parked
+    desk.tools = "aB"
+    cluster.work(desk.app)
+    assert await desk.outcome() == ("b1", "a0")
