@@ -23,6 +23,7 @@ from agentnode.replay.journal import Written
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord.client import Delivery
+from coord.client.journal_types import HINT_MARK
 from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.topics import Topics
@@ -158,7 +159,8 @@ class _ReplayedDeliveries(Deliveries):
 
 
 def _key(source: Source, number: int) -> str:
-    return f"fetch {number} from {source.topic} for {source.subscription}"
+    """The hint tells the entry from a step, which an operator's rerun would discard."""
+    return f"fetch {number} from {source.topic} for {source.subscription}{HINT_MARK}fetch;"
 
 
 def _encode(replaces: bool, deliveries: list[Delivery]) -> bytes:

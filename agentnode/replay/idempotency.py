@@ -34,7 +34,7 @@ class IdempotencyKeys:
     def received(self, offset: int) -> None:
         """Note that the handler has observed a message."""
         if not self.timeline and offset > _RESTORE_GAP:
-            began = self._turn or int(self._claim.task_id.removeprefix("t"))
+            began = max(self._turn, int(self._claim.task_id.removeprefix("t")))
             self.timeline = offset if offset > began + _RESTORE_GAP else 0
 
     def key_of(self, slot: Slot, timeline: int) -> str:

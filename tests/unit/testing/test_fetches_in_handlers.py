@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from agentnode import Agent, Context, Result, TaskContext
 from coord.client import Delivery, NewMessage, TaskFailedError
-from coord.testing import LocalCluster, crash_everywhere
+from coord.testing import LocalCluster, Workers, crash_everywhere
 
 
-async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> None:
+async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> Workers:
     await cluster.client.topics.subscribe("orders", "s", ack_wait_ms=1_000, backoff_ms=600_000)
     for order in orders:
         await cluster.client.topics.publish("orders", order)
-    cluster.work(agent)
+    return cluster.work(agent)
 
 
 @pytest.mark.parametrize("kind", ["async", "step", "plain", "plain step"])
@@ -131,3 +133,28 @@ async def test_a_retry_repeats_a_fetch_that_found_nothing() -> None:
     async with LocalCluster() as cluster:
         await start(cluster, agent)
         assert await (await bill.submit()).result() == [2, 1]
+
+
+async def test_an_operators_rerun_keeps_the_message_that_was_charged() -> None:
+    def release(prompt: str) -> Agent:
+        agent = Agent()
+
+        @agent.task()
+        async def bill(ctx: Context) -> list[int]:
+            await ctx.step(str.upper, prompt)
+            (order,) = await ctx.client.topics.fetch("orders", "s")
+            charged = await ctx.once(abs, order.offset, key="charge")
+            await ctx.sleep(5_000)
+            return [charged, order.offset]
+
+        return agent
+
+    async with LocalCluster() as cluster:
+        tasks = cluster.client.tasks
+        task = await tasks.submit("default", type="bill")
+        async with await start(cluster, release("old"), b"A", b"B"):
+            await cluster.advance(2)
+        cluster.work(release("new"))
+        await cluster.advance(10)
+        await tasks.resolve(task.task_id, rerun=True)
+        assert json.loads(await tasks.result(task.task_id)) == [1, 1]

@@ -115,3 +115,31 @@ def test_only_a_message_from_after_a_restore_changes_the_keys_of_a_turn() -> Non
 def test_an_old_node_causes_an_error_instead_of_another_key() -> None:
     with pytest.raises(RuntimeError, match="upgrade the cluster"):
         key_after(submitted_unix_ms=0)
+
+
+async def test_a_failed_turn_keeps_its_key_for_a_retry_and_shares_it_with_no_other() -> None:
+    agent, seen, failed = Agent(), list[tuple[str, str]](), list[str]()
+
+    @agent.mailbox("mailer", max_attempts=1)
+    async def mailer(ctx: Context) -> None:
+        name = await ctx.receive(returns=str)
+
+        def send() -> None:
+            seen.append((name, ctx.idempotency_key))
+            if name == "bob":
+                failed.append(ctx.task_id)
+                raise TimeoutError
+
+        await ctx.step(send)
+        ctx.restart()
+
+    async with LocalCluster() as cluster:
+        cluster.work(agent)
+        for name in ("ann", "bob", "eve"):
+            await cluster.client.mailboxes.send("mailer/1", name)
+            await cluster.advance(10)
+            if name == "bob":
+                await cluster.client.tasks.retry(failed[0])
+                await cluster.advance(10)
+    assert [name for name, _ in seen] == ["ann", "bob", "bob", "eve"]
+    assert len(set(seen)) == len({key for _, key in seen}) == 3
