@@ -1,6 +1,7 @@
 """A support desk with a real model client: `scripts/example support --serve`.
 
-`desk` has the workflow, `model` the calls to the model, and `shop` stands in for your own systems.
+`desk` has the handlers, `model` the calls to the model, and `shop` stands in for your own systems.
 `web` serves the page, and `scripted_model` replaces a model provider. Without `--serve`,
-`load_test` sends customers to the desk while it kills processes.
+`load_test` sends customers to the desk while `deployment` kills and replaces its processes, and
+`report` verifies the outcome.
 """

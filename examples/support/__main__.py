@@ -5,8 +5,11 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import shutil
 import socket
 import sys
+import tempfile
+from pathlib import Path
 
 from examples.playground import playground
 
@@ -14,7 +17,7 @@ from examples.playground import playground
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/example support", description=__doc__)
     add = parser.add_argument
-    add("customers", type=int, nargs="?", default=500, help="size of the load test (default: 500)")
+    add("customers", type=int, nargs="?", default=200, help="size of the load test (default: 200)")
     add("--serve", action="store_true", help="serve the web page instead of running the load test")
     add("--port", type=int, default=0, help="port of the web page (default: any free port)")
     add("--base-url", help="an OpenAI-compatible API, whose key is read from OPENAI_API_KEY")
@@ -42,11 +45,25 @@ def main() -> int:
     os.environ["OPENAI_BASE_URL"] = arguments.base_url or f"{url}/v1"
     os.environ["SUPPORT_MODEL"] = arguments.model or "scripted"
 
-    from examples.support import load_test, web
+    with listener:
+        return serve(listener, url) if arguments.serve else test(listener, arguments.customers)
 
-    with listener, playground("examples.support.desk", "--slots", "20", agents=2) as place:
-        if not arguments.serve:
-            return 0 if asyncio.run(load_test.run(place, listener, arguments.customers)) else 1
+
+def test(listener: socket.socket, customers: int) -> int:
+    from examples.support import deployment, desk, load_test
+
+    with tempfile.TemporaryDirectory() as folder:
+        source = Path(shutil.copy(desk.__file__, folder))  # the test edits this copy
+        with playground(str(source), "--slots", "20", agents=2) as place:
+            site = deployment.Processes(place, source)
+            report = asyncio.run(load_test.run(site, listener, customers))
+    return 0 if report.verdict() else 1
+
+
+def serve(listener: socket.socket, url: str) -> int:
+    from examples.support import web
+
+    with playground("examples.support.desk", "--slots", "20", agents=2) as place:
         place.cluster.start_web()
         dashboard = place.cluster.web_url or ""
         print(f"support desk  {url}\ndashboard     {dashboard}\nPress Ctrl-C to stop.", flush=True)

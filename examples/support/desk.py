@@ -1,29 +1,54 @@
-"""The support desk: one workflow run for each message of a customer.
+"""The support desk: a mailbox agent for each customer, and a workflow run for each message.
 
-The model classifies the message and investigates it with tools. It can request a refund, but a
-person decides, and code pays. Then the model writes the answer.
+The model classifies the message, investigates it with tools and writes the answer. It can propose
+a refund, but a person approves the refund and its letter, and code pays.
 """
 
 from __future__ import annotations
 
-import json
 from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from agentnode import Agent, Budget, Concurrency, Context, Node, Result, approve, days, key
+from agentnode import (
+    Agent,
+    ApprovalRejectedError,
+    Budget,
+    Concurrency,
+    Context,
+    Node,
+    Result,
+    WaitTimeoutError,
+    days,
+    key,
+)
 from examples.support import model, shop
 from examples.support.model import Message
 
 agent = Agent(queue="support")
 
+RUNS = "support/runs/"  # the workflow ID of each ticket, for the web page
+TONE = "Answer briefly."
 MAX_TURNS = 4
 MAX_HISTORY = 10  # messages
 
 
 class Ticket(BaseModel):
-    customer: str = Field(pattern=r"^[\w.@ -]{1,64}$")
+    """A message from a customer. The sender chooses the ID, so that it can safely resend."""
+
+    id: str = Field(pattern=r"^[\w-]{1,64}$")
     text: str = Field(min_length=1, max_length=2_000)
+
+
+class Chat(BaseModel):
+    """A conversation up to the ticket that needs an answer."""
+
+    ticket: str
+    messages: list[Message]
+
+    def prompt(self, instructions: str) -> list[Message]:
+        system = f"You work at a shop's support desk. {instructions}"
+        return [{"role": "system", "content": system}, *self.messages]
 
 
 class Triage(BaseModel):
@@ -40,6 +65,13 @@ class Case(BaseModel):
 
     orders: list[int] = []
     refund: int | None = None  # the order whose refund was requested
+
+
+class Offer(BaseModel):
+    """What a manager approves."""
+
+    order: int
+    letter: str
 
 
 TRIAGE_FORMAT = {
@@ -62,20 +94,20 @@ TOOLS = [
 ]
 
 
-async def conversation(ctx: Context, ticket: Ticket, instructions: str) -> list[Message]:
-    """Return a prompt with the customer's earlier messages and the new one."""
-
-    async def read_history() -> list[Message]:
-        found = await ctx.client.kv.get(f"support/history/{ticket.customer}")
-        return list(json.loads(found.value)) if found else []
-
-    system = {"role": "system", "content": f"You work at a shop's support desk. {instructions}"}
-    return [system, *await ctx.step(read_history), {"role": "user", "content": ticket.text}]
+@agent.mailbox("customer")
+async def conversation(ctx: Context, history: tuple[Message, ...] = ()) -> None:
+    message = await ctx.receive_message(returns=Ticket)
+    messages = [*history, {"role": "user", "content": message.value.text}]
+    run = await ctx.start(support, Chat(ticket=message.value.id, messages=messages))
+    await ctx.client.kv.put(RUNS + message.value.id, run.id, fence=ctx.fence)
+    text = await run.result()
+    await ctx.reply(message, text)
+    ctx.restart((*messages, {"role": "assistant", "content": text})[-MAX_HISTORY:])
 
 
 @agent.task()
-async def triage(ctx: Context, ticket: Ticket) -> str:
-    messages = await conversation(ctx, ticket, "Say whether the customer asks about an order.")
+async def triage(ctx: Context, chat: Chat) -> str:
+    messages = chat.prompt("Say whether the customer asks about an order.")
     reply = await model.ask(ctx, messages, response_format=TRIAGE_FORMAT)
     try:
         return Triage.model_validate_json(reply.get("content", "")).topic
@@ -84,11 +116,11 @@ async def triage(ctx: Context, ticket: Ticket) -> str:
 
 
 @agent.task()
-async def investigate(ctx: Context, ticket: Ticket, topic: str) -> Result[Case]:
+async def investigate(ctx: Context, chat: Chat, topic: str) -> Result[Case]:
     case = Case()
     if topic == "order":
         instructions = "Look up the customer's order. If it is lost, request a refund."
-        messages = await conversation(ctx, ticket, instructions)
+        messages = chat.prompt(instructions)
         for _ in range(MAX_TURNS):
             reply = await model.ask(ctx, messages, tools=TOOLS)
             if "tool_calls" not in reply:
@@ -97,7 +129,7 @@ async def investigate(ctx: Context, ticket: Ticket, topic: str) -> Result[Case]:
             for call in reply["tool_calls"]:
                 output = await use_tool(ctx, case, call["function"])
                 messages.append({"role": "tool", "tool_call_id": call["id"], "content": output})
-    return Result(case, facts={"refund": case.refund is not None, "order": case.refund or 0})
+    return Result(case, facts={"refund": case.refund is not None})
 
 
 async def use_tool(ctx: Context, case: Case, call: dict[str, str]) -> str:
@@ -124,39 +156,46 @@ async def look_up(ctx: Context, order: int) -> str:
     return await ctx.step(order_status, order)
 
 
-@agent.task()
-async def pay_back(ctx: Context, case: Case) -> None:
-    assert case.refund is not None
-    await ctx.once(shop.transfer, ctx.client, case.refund, key="refund", repeatable=True)
+# Two customers can ask about one order. With this key, the second sees the first one's refund.
+@agent.task(
+    concurrency=Concurrency(key("case.refund"), strategy="ordered"),
+    labels={"ticket": key("chat.ticket")},
+)
+async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
+    """Refund the order if a manager approves, and return the approved letter."""
+    if case.refund is None or await look_up(ctx, case.refund) != "lost":
+        return None
+    draft = await model.ask(ctx, chat.prompt(f"{TONE} Facts: Order {case.refund} is refunded."))
+    offer = Offer(order=case.refund, letter=draft.get("content", ""))
+    try:
+        offer = await ctx.approve("refund", offer, timeout_ms=days(2))
+    except (ApprovalRejectedError, WaitTimeoutError):
+        return None
+
+    async def pay() -> None:
+        await shop.transfer(ctx.client, offer.order, ctx.idempotency_key)
+
+    await ctx.once(pay, key="pay", repeatable=True)
+    return offer.letter
 
 
 @agent.task(durable_output=True)
-async def answer(ctx: Context, ticket: Ticket, case: Case) -> str:
+async def answer(ctx: Context, chat: Chat, case: Case, letter: str | None) -> str:
+    if letter:
+        ctx.emit(letter)
+        return letter
     facts = []
     for order in case.orders:
         status = await look_up(ctx, order)
         facts.append(f"Order {order} is {status}.")
         if order == case.refund and status != "refunded":
             facts.append("The refund was not approved.")
-    instructions = f"Answer briefly. Facts: {' '.join(facts) or 'none; ask for an order number.'}"
-    messages = await conversation(ctx, ticket, instructions)
-    text = await model.stream(ctx, messages)
-    # A customer's runs never overlap, and the fence rejects a worker that has lost this task.
-    history = [*messages[1:], {"role": "assistant", "content": text}][-MAX_HISTORY:]
-    name = f"support/history/{ticket.customer}"
-    await ctx.client.kv.put(name, json.dumps(history), fence=ctx.fence)
-    return text
+    instructions = f"{TONE} Facts: {' '.join(facts) or 'none; ask for an order number.'}"
+    return await model.stream(ctx, chat.prompt(instructions))
 
 
-@agent.workflow(
-    concurrency=Concurrency(key("ticket.customer"), strategy="ordered"),
-    budget=Budget(20_000),  # tokens
-    deadline=days(7),
-)
-def support(ticket: Ticket) -> Node[str]:
-    case = investigate.node(ticket, triage.node(ticket))
-    refund = approve(
-        "refund", question="Refund the lost order?", timeout=days(2), on_timeout="reject"
-    ).when(case.facts["refund"])
-    paid = pay_back.node(case).when(refund.approved)
-    return answer.node(ticket, case).after(paid, paid.skipped).join("any")
+@agent.workflow(budget=Budget(20_000), deadline=days(7))  # the budget counts tokens
+def support(chat: Chat) -> Node[str]:
+    case = investigate.node(chat, triage.node(chat))
+    letter = refund.node(chat, case).when(case.facts["refund"])
+    return answer.node(chat, case, letter).after(letter, letter.skipped).join("any")

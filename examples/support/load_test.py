@@ -1,123 +1,204 @@
-"""Simulates the customers and the refund approver, and measures the service that they get.
-
-Every few seconds, it kills either the leader or a worker with SIGKILL."""
+"""Simulates the customers, the manager and an operator through a prompt edit, a worker kill and
+bad messages. `LoadTest.run` has the sequence of events."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
 import socket
-import time
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from starlette.applications import Starlette
 from starlette.routing import Mount
 
-from coord.client import CoordError, WorkflowFailedError
-from examples.playground import Playground
+from agentnode import hours
+from coord.client import Client, CoordError, Task, TaskFailedError
 from examples.support import scripted_model, shop, web
-from examples.support.desk import Ticket, agent, support
-from examples.support.shop import is_lost
+from examples.support.deployment import Deployment
+from examples.support.desk import TONE, Ticket, agent, refund
+from examples.support.report import Customer, Report
+
+T = TypeVar("T")
+Action = Callable[[Customer], Awaitable[None]]
 
 AT_A_TIME = 5
-PATIENCE_S = 15  # a slower answer counts as unavailable
 GIVES_UP_S = 60
 FIRST_KILL_S = 1.5
 BETWEEN_KILLS_S = 5
-MEAN_LATENCY_S = 2.0
-AVAILABLE_PERMILLE = 999
+BAD_MESSAGE = {"photo": "parcel.jpg"}  # not a ticket
 
 
-@dataclass
-class Report:
-    """The latencies and errors that the customers observed."""
-
-    latencies_s: list[float] = field(default_factory=list)
-    refunds: int = 0
-    killed: list[str] = field(default_factory=list)
-    errors: list[str] = field(default_factory=list)
-
-    def verdict(self, customers: int) -> bool:
-        """Print the figures, and return whether they meet the targets."""
-        served = [one for one in self.latencies_s if one <= PATIENCE_S]
-        available = len(served) * 1000 / (2 * customers)
-        mean_s = sum(self.latencies_s) / max(1, len(self.latencies_s))
-        due = sum(is_lost(order) for order in range(customers))
-        print(f"killed          {', '.join(self.killed) or 'nothing'}")
-        print(f"answers         {len(served)} of {2 * customers} within {PATIENCE_S} s")
-        print(f"availability    {available / 10:.2f} % (at least {AVAILABLE_PERMILLE / 10} %)")
-        print(f"mean latency    {mean_s:.2f} s (less than {MEAN_LATENCY_S:.0f} s)")
-        print(f"longest         {max(self.latencies_s, default=0):.2f} s")
-        print(f"refunds         {self.refunds} of {due}, each approved and paid once")
-        for error in self.errors[:5]:
-            print(f"error           {error}")
-        is_fast = bool(served) and mean_s < MEAN_LATENCY_S
-        is_good = is_fast and available >= AVAILABLE_PERMILLE and self.refunds == due
-        print("verdict: the customers were served" if is_good else "verdict: they were NOT served")
-        return is_good
-
-
-async def run(place: Playground, listener: socket.socket, customers: int) -> bool:
-    """Run the customers while processes are killed, and return whether the targets were met.
-    The scripted model answers on `listener`."""
-    report = Report()
+async def run(deployment: Deployment, listener: socket.socket, customers: int) -> Report:
+    """Run the load test, with the scripted model on `listener`."""
     model = web.server(Starlette(routes=[Mount("/v1", scripted_model.create_app(0.01))]))
     serving = asyncio.create_task(model.serve([listener]))
     async with agent.connect() as client:
-        killing = asyncio.create_task(_kill_in_turn(place, report))
-        orders = iter(range(customers))
-        await asyncio.gather(*[_line(orders, report) for _ in range(AT_A_TIME)])
-        killing.cancel()
-        await asyncio.gather(killing, return_exceptions=True)
-        report.refunds = len(await client.kv.get_prefix(shop.REFUNDS))
+        report = await LoadTest(client, deployment, customers).run()
     model.should_exit = True
     await serving
-    return report.verdict(customers)
+    return report
 
 
-async def _line(orders: Iterator[int], report: Report) -> None:
-    """Run customers one at a time until no orders are left."""
-    for order in orders:
+class LoadTest:
+    def __init__(self, client: Client, deployment: Deployment, customers: int) -> None:
+        self.client, self.deployment = client, deployment
+        # Every fourth customer has a lost order.
+        self.customers = [Customer(order=10 * (n + 1) + n % 4) for n in range(customers)]
+        self.lost = [one for one in self.customers if shop.is_lost(one.order)]
+        self.report = Report(self.customers)
+        self.requests: dict[int, asyncio.Task[None]] = {}  # by order: those that need the manager
+        self.refunds: dict[int, str] = {}  # by order: the ID of the `refund` task
+
+    async def run(self) -> Report:
+        rerun, kept = self.lost[1::2], self.lost[::2]
         try:
+            await until(self.client.mailboxes.agents)  # a worker has started
+            print(f"{len(self.customers)} customers ask about their orders", flush=True)
+            await self.under_kills(self.ask_about_order)
+
+            print(f"editing the prompt while {len(self.lost)} refunds await approval", flush=True)
+            source = self.deployment.source
+            source.write_text(source.read_text().replace(TONE, "Answer warmly."))
+            await self.deployment.deploy()
+            await each(self.lost, self.decide)
+            await each(self.lost, self.wait_until_parked)
+            await each(rerun, self.rerun)
+
+            print("killing a worker that waits for the bank's confirmation", flush=True)
+            await self.client.kv.put(shop.BANK_STALLED, "")
+            await each(kept, self.keep)
+            paying = await until(self.unconfirmed_payments)
+            await self.deployment.kill_worker(paying[0].worker)
+            await self.client.kv.delete(shop.BANK_STALLED)
+            await each(kept, lambda one: self.requests[one.order])
+            for before in paying:
+                after = await self.client.tasks.get(before.task_id)
+                self.report.counts["interrupted"] += after.lost_leases > before.lost_leases
+
+            print("every fifth customer sends a bad message, and all follow up", flush=True)
+            await each(self.customers[::5], self.send_bad_message)
+            await self.under_kills(self.follow_up)
+        except* (CoordError, TimeoutError) as failures:
+            reason = str(failures.exceptions[0]) or f"no progress for {GIVES_UP_S} s"
+            self.report.errors.append(f"the test stopped early: {reason}")
+        finally:
+            for request in self.requests.values():
+                request.cancel()
+            await asyncio.gather(*self.requests.values(), return_exceptions=True)
+        self.report.payments = await shop.payments(self.client)
+        return self.report
+
+    # ---- the customers
+
+    async def say(self, customer: Customer, ticket: Ticket) -> None:
+        reply = await self.client.mailboxes.request(customer.mailbox, ticket, wait_ms=hours(1))
+        customer.answers.append(reply.json())
+
+    async def ask_about_order(self, customer: Customer) -> None:
+        """Return once the customer has an answer, or the manager has a request."""
+        order = customer.order
+        ticket = Ticket(id=f"question-{order}", text=f"Where is order {order}?")
+        if not shop.is_lost(order):
+            await self.say(customer, ticket)
+            return
+
+        async def find_refund() -> str:
+            page = await self.client.tasks.search(type="refund", labels={"ticket": ticket.id})
+            return page.tasks[0].task_id if page.tasks else ""
+
+        self.requests[order] = asyncio.create_task(self.say(customer, ticket))
+        self.refunds[order] = await until(find_refund)
+        await refund.handle(self.refunds[order]).wait_for_approval("refund")
+
+    async def follow_up(self, customer: Customer) -> None:
+        """Omit the order number, so that the answer depends on the conversation's state."""
+        await self.say(customer, Ticket(id=f"follow-up-{customer.order}", text="Any news?"))
+
+    async def send_bad_message(self, customer: Customer) -> None:
+        try:
+            await self.client.mailboxes.request(customer.mailbox, BAD_MESSAGE)
+        except TaskFailedError:
+            letters = await self.client.mailboxes.dead_letters(customer.mailbox)
+            if [one.json() for one in letters] == [BAD_MESSAGE]:
+                self.report.counts["failed"] += 1
+                return
+        self.report.errors.append(f"{customer.mailbox}: expected an error and one dead letter")
+
+    # ---- the manager and the operator
+
+    async def decide(self, customer: Customer) -> None:
+        """Read the letter, and approve four refunds in five."""
+        task = refund.handle(self.refunds[customer.order])
+        request = await task.wait_for_approval("refund")
+        offer = await self.client.tasks.approval_content(request)
+        approve = customer.order % 50 != 40
+        await task.decide("refund", approve, request_id=request.request_id, by="manager")
+        customer.approved = offer["letter"] if approve else None
+
+    async def wait_until_parked(self, customer: Customer) -> None:
+        async def reason() -> str:
+            return (await self.client.tasks.get(self.refunds[customer.order])).parked
+
+        await until(reason)
+        self.report.counts["parked"] += 1
+
+    async def keep(self, customer: Customer) -> None:
+        await self.client.tasks.resolve(self.refunds[customer.order], keep=True)
+        self.report.counts["kept"] += 1
+
+    async def rerun(self, customer: Customer) -> None:
+        await self.client.tasks.resolve(self.refunds[customer.order], rerun=True)
+        await self.decide(customer)  # the new letter needs a new decision
+        await self.requests[customer.order]
+        self.report.counts["rerun"] += 1
+
+    # ---- the kills
+
+    async def unconfirmed_payments(self) -> list[Task]:
+        """Return the refunds that the bank has paid, but that have not recorded their payment."""
+        paid = await shop.payments(self.client)
+        tasks = [await self.client.tasks.get(self.refunds[order]) for order in paid]
+        return [one for one in tasks if one.worker and not one.finished]
+
+    async def under_kills(self, action: Action) -> None:
+        """Time an action of every customer, while the leader and a worker are killed in turn."""
+        now = asyncio.get_running_loop().time
+
+        async def timed(customer: Customer) -> None:
+            began = now()
+            await action(customer)
+            self.report.latencies_s.append(now() - began)
+
+        kills = {"leaders": self.deployment.kill_leader, "workers": self.deployment.kill_worker}
+        traffic = asyncio.create_task(each(self.customers, timed))
+        await asyncio.wait([traffic], timeout=FIRST_KILL_S)
+        for victims, kill in itertools.cycle(kills.items()):
+            if traffic.done():
+                break
+            await kill()
+            self.report.counts[victims] += 1
+            await asyncio.wait([traffic], timeout=BETWEEN_KILLS_S)
+        await traffic
+
+
+async def each(customers: list[Customer], action: Action) -> None:
+    """Run an action for all customers, a few at a time."""
+    remaining = iter(customers)
+
+    async def line() -> None:
+        for customer in remaining:
             async with asyncio.timeout(GIVES_UP_S):
-                await _customer(order, report)
-        except (CoordError, WorkflowFailedError, TimeoutError) as error:
-            report.errors.append(f"customer {order}: {str(error) or 'gave up'}")
+                await action(customer)
+
+    async with asyncio.TaskGroup() as group:
+        for _ in range(AT_A_TIME):
+            group.create_task(line())
 
 
-async def _customer(order: int, report: Report) -> None:
-    """Complain, and then answer the question for the order number. A refund is approved as soon as
-    it is requested."""
-    outcome = "refunded" if is_lost(order) else "on its way"
-    exchanges = [
-        ("My parcel has not arrived!", "What is the number of your order?"),
-        (f"It is order {order}.", f"Order {order} is {outcome}."),
-    ]
-    for text, expected in exchanges:
-        sent = time.monotonic()
-        handle = await support.start(Ticket(customer=f"customer-{order}", text=text))
-        if expected.endswith("refunded."):
-            await handle.wait_for_approval("refund")
-            await handle.decide("refund", by="manager")
-        if (answer := await handle.result()).endswith(expected):
-            report.latencies_s.append(time.monotonic() - sent)
-        else:
-            report.errors.append(f"customer {order}: wrong answer {answer!r}")
-
-
-async def _kill_in_turn(place: Playground, report: Report) -> None:
-    """Alternate between killing the leader and a worker, and replace each victim."""
-    for number in itertools.count(1):
-        await asyncio.sleep(FIRST_KILL_S if number == 1 else BETWEEN_KILLS_S)
-        if number % 2:
-            victim = await asyncio.to_thread(place.cluster.leader)
-            if victim is not None:
-                await asyncio.to_thread(place.cluster.kill, victim)
-                report.killed.append(f"leader {victim}")
-                await asyncio.to_thread(place.cluster.start, victim)
-        else:
-            victim = place.fleet.running[0]
-            place.fleet.kill(victim)
-            report.killed.append(f"agent {victim}")
-            place.fleet.start(f"b{number}")
+async def until(read: Callable[[], Awaitable[T]]) -> T:
+    """Poll until `read` returns a value that is not empty."""
+    async with asyncio.timeout(GIVES_UP_S):
+        while not (found := await read()):  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    return found

@@ -26,6 +26,10 @@ def client() -> Any:
     return AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"], max_retries=0, timeout=120)
 
 
+if {"SUPPORT_MODEL", "OPENAI_BASE_URL"} <= os.environ.keys():
+    _ = client().chat.completions  # load it now: in a handler, it would block the other tasks
+
+
 async def create(messages: list[Message], **options: Any) -> Any:
     return await client().chat.completions.create(
         model=os.environ["SUPPORT_MODEL"], messages=messages, max_completion_tokens=2_000, **options

@@ -16,6 +16,10 @@ from starlette.routing import Route
 
 from examples.support.model import Message
 
+# How an answer begins, depending on the tone that the prompt asks for.
+BRIEF = "Thank you for your patience."
+WARM = "We are so glad that you wrote."
+
 
 def create_app(word_delay_s: float = 0) -> Starlette:
     async def complete(request: Request) -> Response:
@@ -55,20 +59,20 @@ def create_app(word_delay_s: float = 0) -> Starlette:
 def reply_to(body: dict[str, Any]) -> Message:
     """Tell the desk's three kinds of request apart by their options, and answer accordingly."""
     messages = body["messages"]
-    question = next(one["content"] for one in reversed(messages) if one["role"] == "user")
-    number = re.search(r"\d+", question)
+    questions = [one["content"] for one in reversed(messages) if one["role"] == "user"]
+    number = re.search(r"\d+", " ".join(questions))  # the order that was mentioned last
     if "response_format" in body:
         return {"content": json.dumps({"topic": "order" if number else "other"})}
     if "tools" in body:
         last = messages[-1]
         if number and last["role"] == "user":
             return tool_call("look_up_order", number[0])
-        if number and last["content"].endswith("is lost."):
+        if number and number[0] in questions[0] and last["content"].endswith("is lost."):
             return tool_call("request_refund", number[0])
         return {"content": "Done."}
     facts = messages[0]["content"].partition("Facts: ")[2]
     if facts.startswith("Order"):
-        return {"content": f"Thank you for your patience. {facts}"}
+        return {"content": f"{WARM if 'warmly' in messages[0]['content'] else BRIEF} {facts}"}
     return {"content": "Sorry to hear that. What is the number of your order?"}
 
 

@@ -4,6 +4,7 @@ There is no login: it listens on this machine only, and anyone there can be any 
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
@@ -26,8 +27,8 @@ from starlette.responses import (
 )
 from starlette.routing import Mount, Route
 
-from agentnode import WorkflowHandle
 from coord.client import (
+    Client,
     CoordError,
     FailedPreconditionError,
     NotFoundError,
@@ -36,18 +37,25 @@ from coord.client import (
     WorkflowFailedError,
 )
 from examples.support import scripted_model
-from examples.support.desk import Ticket, agent, support
+from examples.support.desk import RUNS, Ticket, agent, refund, support
 
+TICKETS = "support/tickets/"
 WORD_DELAY_S = 0.1  # of the scripted model, so that one can watch the answer arrive
+
+
+class Question(BaseModel):
+    customer: str = Field(pattern=r"^[\w.@ -]{1,64}$")
+    text: str = Field(min_length=1, max_length=2_000)
 
 
 class NewTicket(BaseModel):
     id: str = Field(pattern=r"^[\w-]{1,64}$")  # chosen by the page, so that it can safely resend
-    ticket: Ticket
+    ticket: Question
 
 
 class Decision(BaseModel):
     approve: StrictBool
+    request: int = Field(ge=1, lt=2**63)  # identifies the letter that the manager saw
 
 
 async def body_of(request: Request) -> bytes:
@@ -58,19 +66,30 @@ async def body_of(request: Request) -> bytes:
 
 async def start(request: Request) -> Response:
     new = NewTicket.model_validate_json(await body_of(request))
-    handle = await support.start(new.ticket, id=new.id)
-    return JSONResponse({"id": handle.workflow_id}, 200 if handle.existed else 201)
+    client: Client = request.app.state.client
+    content = new.ticket.model_dump_json().encode()
+    is_new = await client.kv.compare_and_set(TICKETS + new.id, 0, content)
+    if not is_new and (first := await client.kv.get(TICKETS + new.id)) and first.value != content:
+        return JSONResponse({"error": f"ticket {new.id} has another message: use a new ID"}, 409)
+    ticket = Ticket(id=new.id, text=new.ticket.text)
+    await client.mailboxes.send(f"customer/{new.ticket.customer}", ticket, message_id=new.id)
+    return JSONResponse({"id": new.id}, 201 if is_new else 200)
 
 
 async def follow(request: Request) -> Response:
-    handle = support.handle(request.path_params["id"])
-    await handle.status()  # fails with 404 before the stream begins
-    return StreamingResponse(events(handle), media_type="text/event-stream")
+    client, ticket = request.app.state.client, request.path_params["id"]
+    if not await client.kv.get(TICKETS + ticket):
+        return JSONResponse({"error": f"ticket {ticket} does not exist"}, 404)
+    return StreamingResponse(events(client, ticket), media_type="text/event-stream")
 
 
-async def events(handle: WorkflowHandle[str]) -> AsyncIterator[str]:
+async def events(client: Client, ticket: str) -> AsyncIterator[str]:
     """Stream the answer from its beginning. `end` has the committed text, whatever was missed."""
     yield event("reset", None)
+    # The run starts once the customer's earlier messages have been answered.
+    while not (run := await client.kv.get(RUNS + ticket)):  # noqa: ASYNC110
+        await asyncio.sleep(0.1)
+    handle = support.handle(run.value.decode())
     async with aclosing(handle.stream("answer")) as output:
         async for one in output:
             if isinstance(one, OutputChunk):
@@ -89,16 +108,18 @@ def event(name: str, data: str | None) -> str:
 
 async def approvals(request: Request) -> Response:
     """List the refunds that wait for a decision, oldest first."""
-    found = []
-    for pending in reversed(await request.app.state.client.workflows.approvals("support")):
-        run = await support.handle(pending.workflow_id).info()
-        found.append({"id": pending.workflow_id, "order": run.node("investigate").facts["order"]})
+    tasks, found = request.app.state.client.tasks, []
+    for pending in reversed(await tasks.approvals(type="refund")):
+        offer = await tasks.approval_content(pending)
+        found.append({"id": pending.task_id, "request": pending.request_id, **offer})
     return JSONResponse(found)
 
 
 async def decide(request: Request) -> Response:
     decision = Decision.model_validate_json(await body_of(request))
-    await support.handle(request.path_params["id"]).decide("refund", decision.approve, by="manager")
+    await refund.handle(request.path_params["id"]).decide(
+        "refund", decision.approve, request_id=decision.request, by="manager"
+    )
     return Response(status_code=204)
 
 

@@ -16,7 +16,6 @@ from coord.demo.stdlib_report.corpus import library_folder, list_modules
 from coord.demo.stdlib_report.single_process import compute_report
 from coord.testing import LocalCluster
 from examples import evaluation, handover, placement, planner, saga, training, try_confirm_cancel
-from examples.support.load_test import PATIENCE_S, Report
 from tests.support.pages import Page
 
 pytestmark = pytest.mark.integration
@@ -139,20 +138,3 @@ async def test_a_failing_confirmation_cancels_no_hold() -> None:
         await cluster.advance(hours=1)
         assert await handle.redrive() == 1
         assert "confirmed" in await handle.result()
-
-
-@pytest.mark.parametrize(
-    ("latencies_s", "refunds", "is_good"),
-    [
-        ([0.5] * 20, 1, True),
-        ([0.5] * 20, 0, False),
-        ([0.5] * 19, 1, False),
-        ([0.5] * 19 + [PATIENCE_S + 1], 1, False),
-        ([2.5] * 20, 1, False),
-        ([], 1, False),
-    ],
-)
-def test_the_verdict_on_the_customer_service(
-    latencies_s: list[float], refunds: int, is_good: bool
-) -> None:
-    assert Report(latencies_s, refunds).verdict(customers=10) is is_good

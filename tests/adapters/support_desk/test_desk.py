@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from collections.abc import AsyncIterator
@@ -13,13 +14,17 @@ pytest.importorskip("openai", reason="openai is not installed: pip install -e '.
 
 import httpx2
 
-from coord.client import Budget, NodeState
+from agentnode import days
+from coord.client import Budget, TaskApproval
 from coord.testing import LocalCluster, crash_everywhere
 from examples.support import desk, model, scripted_model, shop, web
-from examples.support.desk import Ticket, support
+from examples.support.desk import Chat, Ticket, refund, support
+from examples.support.load_test import until
 from tests.support.model_api import openai_client, rate_limited
 
 pytestmark = pytest.mark.slow
+
+LETTER = "Thank you for your patience. Order 20 is refunded."
 
 
 class Provider(httpx2.ASGITransport):
@@ -54,8 +59,19 @@ async def page(cluster: LocalCluster) -> AsyncIterator[httpx2.AsyncClient]:
         yield http
 
 
-def ticket(text: str) -> Ticket:
-    return Ticket(customer="ada", text=text)
+def chat(text: str) -> Chat:
+    return Chat(ticket="t1", messages=[{"role": "user", "content": text}])
+
+
+async def say(cluster: LocalCluster, customer: str, text: str) -> str:
+    ticket = Ticket(id="t1", text=text)
+    reply = await cluster.client.mailboxes.request(f"customer/{customer}", ticket, wait_ms=days(1))
+    return reply.json()
+
+
+async def pending(cluster: LocalCluster) -> TaskApproval:
+    (request,) = await until(cluster.client.tasks.approvals)
+    return request
 
 
 @pytest.mark.parametrize(
@@ -64,14 +80,18 @@ def ticket(text: str) -> Ticket:
 async def test_a_manager_decides_and_the_answer_is_streamed(
     cluster: LocalCluster, page: httpx2.AsyncClient, approve: bool, told: str
 ) -> None:
-    new = {"id": "t1", "ticket": {"customer": "ada", "text": "Where is order 20?"}}
+    new = {"id": "t1", "ticket": {"customer": "Ada L. @ö", "text": "Where is order 20?"}}
     assert [(await page.post("/tickets", json=new)).status_code for _ in range(2)] == [201, 200]
-    await support.handle("t1").wait_for_approval("refund")
-    assert (await page.get("/approvals")).json() == [{"id": "t1", "order": 20}]
-    assert (await page.post("/approvals/t1", json={"approve": approve})).status_code == 204
+    await pending(cluster)
+    (offer,) = (await page.get("/approvals")).json()
+    assert (offer["order"], offer["letter"]) == (20, LETTER)
+    path, decision = f"/approvals/{offer['id']}", {"approve": approve, "request": offer["request"]}
+    other = {**decision, "request": offer["request"] + 1}
+    assert (await page.post(path, json=other)).status_code == 409
+    assert (await page.post(path, json=decision)).status_code == 204
     events = re.findall(r"event: (\w+)\ndata: (.*)", (await page.get("/tickets/t1/events")).text)
     tokens = [json.loads(data) for name, data in events if name == "token"]
-    assert len(tokens) > 5
+    assert tokens == [LETTER] if approve else len(tokens) > 5
     assert events[-1] == ("end", json.dumps("".join(tokens)))
     assert "".join(tokens).endswith(told)
     assert (await page.get("/approvals")).json() == []
@@ -87,7 +107,7 @@ async def test_bad_requests_are_explained(page: httpx2.AsyncClient) -> None:
     await page.post("/tickets", json=new)
     other = {**new, "ticket": {"customer": "bob", "text": "Hi"}}
     assert (await page.post("/tickets", json=other)).status_code == 409
-    assert (await page.post("/approvals/t1", json={"approve": True})).status_code == 409
+    assert (await page.post("/approvals/t1", json={"approve": True})).status_code == 400
     assert "<h1>Support desk</h1>" in (await page.get("/")).text
 
 
@@ -95,22 +115,37 @@ async def test_a_customers_tickets_are_answered_in_order(
     cluster: LocalCluster, provider: Provider
 ) -> None:
     cluster.work(desk.agent)
-    first, second = [await support.start(ticket("Refund order 20!")) for _ in range(2)]
-    other = await support.start(Ticket(customer="bob", text="And order 21?"))
-    assert (await other.result()).endswith("Order 21 is on its way.")
-    await cluster.advance(days=1)
-    assert not (await second.info()).node("triage").task_ids
-    await first.decide("refund", by="manager")
-    assert (await second.result()).endswith("Order 20 is refunded.")
-    assert (await second.info()).node("refund").state is NodeState.SKIPPED
+    await cluster.client.mailboxes.send("customer/ada", Ticket(id="t0", text="Refund order 20!"))
+    second = asyncio.create_task(say(cluster, "ada", "Any news?"))
+    assert (await say(cluster, "bob", "And order 21?")).endswith("Order 21 is on its way.")
+    await cluster.advance(minutes=10)
+    assert not second.done()
+    await refund.handle((await pending(cluster)).task_id).decide("refund")
+    assert await second == LETTER
     roles = [one["role"] for one in provider.requests[-1]["messages"]]
     assert roles == ["system", "user", "assistant", "user"]
+
+
+async def test_two_customers_cannot_both_get_one_refund(cluster: LocalCluster) -> None:
+    cluster.work(desk.agent)
+    answers = asyncio.gather(*(say(cluster, name, "Refund order 20!") for name in ("ada", "bob")))
+    await cluster.advance(minutes=1)
+    await refund.handle((await pending(cluster)).task_id).decide("refund")
+    assert await answers == [LETTER, LETTER]
+    assert await shop.payments(cluster.client) == [20]
+
+
+async def test_an_undecided_refund_expires(cluster: LocalCluster) -> None:
+    cluster.work(desk.agent)
+    handle = await support.start(chat("Refund order 20!"))
+    assert (await handle.result()).endswith("The refund was not approved.")
+    assert await shop.payments(cluster.client) == []
 
 
 async def test_the_budget_stops_a_ticket_until_it_is_raised(cluster: LocalCluster) -> None:
     cluster.work(desk.agent)
     await cluster.client.limits.set(model.BUDGET, budget=Budget(10), by="workflow:support")
-    handle = await support.start(ticket("Hello"))
+    handle = await support.start(chat("Hello"))
     await cluster.advance(hours=1)
     assert "budget" in str(await handle.explain())
     await cluster.client.limits.set(model.BUDGET, budget=Budget(1_000), by="workflow:support")
@@ -133,7 +168,7 @@ async def test_rate_limits_and_a_confused_model_do_no_harm(
         *(saying(**scripted_model.tool_call("request_refund", "21")) for _ in range(3)),
     ]
     cluster.work(desk.agent)
-    handle = await support.start(ticket("Refund order 21"))
+    handle = await support.start(chat("Refund order 21"))
     assert (await handle.result()).endswith("Order 21 is on its way.")
     assert cluster.now.minute >= 5
 
@@ -142,11 +177,10 @@ async def test_rate_limits_and_a_confused_model_do_no_harm(
 async def test_a_refund_happens_once_wherever_a_worker_crashes() -> None:
     async def scenario(cluster: LocalCluster) -> None:
         cluster.work(desk.agent)
-        handle = await support.start(ticket("Where is order 20?"))
-        await handle.wait_for_approval("refund")
-        await handle.decide("refund", by="manager")
-        assert (await handle.result()).endswith("Order 20 is refunded.")
-        assert (await cluster.client.kv.get(f"{shop.REFUNDS}20")).version == 1
-        assert len(json.loads((await cluster.client.kv.get("support/history/ada")).value)) == 2
+        answer = asyncio.create_task(say(cluster, "ada", "Where is order 20?"))
+        await refund.handle((await pending(cluster)).task_id).decide("refund")
+        assert await answer == LETTER
+        assert await say(cluster, "ada", "Any news?") == LETTER
+        assert await shop.payments(cluster.client) == [20]
 
     assert await crash_everywhere(scenario) > 20

@@ -1,0 +1,85 @@
+"""Compares what the customers and the bank saw with what the manager decided."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from examples.support.scripted_model import BRIEF, WARM
+from examples.support.shop import is_lost
+
+PATIENCE_S = 15  # a slower response counts as unavailable
+MEAN_LATENCY_S = 2.0
+AVAILABLE_PERMILLE = 999
+
+
+@dataclass
+class Customer:
+    """One conversation: a question before the prompt edit, and a follow-up after it."""
+
+    order: int
+    answers: list[str] = field(default_factory=list)
+    approved: str | None = None  # the letter, if the manager's last decision was an approval
+
+    @property
+    def mailbox(self) -> str:
+        return f"customer/{self.order}"
+
+    def expected(self) -> list[str]:
+        order = f"Order {self.order} is"
+        if not is_lost(self.order):
+            return [f"{BRIEF} {order} on its way.", f"{WARM} {order} on its way."]
+        if self.approved is None:
+            return [f"{WARM} {order} lost. The refund was not approved.", f"{WARM} {order} lost."]
+        return [self.approved, f"{WARM} {order} refunded."]
+
+
+@dataclass
+class Report:
+    customers: list[Customer]
+    payments: list[int] = field(default_factory=list)
+    latencies_s: list[float] = field(default_factory=list)
+    counts: Counter[str] = field(default_factory=Counter)  # what each event did
+    errors: list[str] = field(default_factory=list)
+
+    def wrong_answers(self) -> Iterator[str]:
+        for one in self.customers:
+            if one.answers != one.expected():
+                yield f"{one.mailbox} got {one.answers}, expected {one.expected()}"
+
+    def wrong_refunds(self) -> Iterator[str]:
+        paid = Counter(self.payments)
+        due = Counter(one.order for one in self.customers if one.approved is not None)
+        for order in paid | due:
+            if paid[order] != due[order]:
+                yield f"order {order} was refunded {paid[order]} times, expected {due[order]}"
+
+    def missed_events(self) -> Iterator[str]:
+        events = {"worker kill": "interrupted", "prompt edit": "parked", "bad message": "failed"}
+        for event, effect in events.items():
+            if not self.counts[effect]:
+                yield f"the {event} affected no conversation"
+
+    def verdict(self) -> bool:
+        """Print the figures, and return whether all is correct and the targets are met."""
+        total, n = len(self.customers), self.counts
+        answers, refunds = list(self.wrong_answers()), list(self.wrong_refunds())
+        available = sum(one <= PATIENCE_S for one in self.latencies_s) * 1000 / (2 * total)
+        mean_s = sum(self.latencies_s) / max(1, len(self.latencies_s))
+        problems = [*self.errors, *refunds, *answers, *self.missed_events()]
+        if available < AVAILABLE_PERMILLE or mean_s >= MEAN_LATENCY_S:
+            problems.append("the availability or the mean latency missed its target")
+        print(f"prompt edit     {n['parked']} runs parked: {n['kept']} kept, {n['rerun']} rerun")
+        print(f"worker kill     {n['interrupted']} refunds interrupted after the bank had paid")
+        print(f"bad message     {n['failed']} requests failed, each with one dead letter")
+        print(f"other kills     leaders: {n['leaders']}, workers: {n['workers']}")
+        print(f"conversations   {total - len(answers)} of {total} with every answer correct")
+        print(f"refunds         {len(self.payments)} paid, {len(refunds)} wrong or missing")
+        print(f"availability    {available / 10:.2f} % (at least {AVAILABLE_PERMILLE / 10} %)")
+        print(f"mean latency    {mean_s:.2f} s (less than {MEAN_LATENCY_S:.0f} s)")
+        print(f"longest         {max(self.latencies_s, default=0):.2f} s")
+        for problem in problems[:5]:
+            print(f"error           {problem}")
+        print("verdict: they were NOT served" if problems else "verdict: the customers were served")
+        return not problems

@@ -1,0 +1,152 @@
+"""The support example's load test passes on the desk, and catches bugs that are planted in it."""
+
+from __future__ import annotations
+
+import importlib.util
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+pytest.importorskip("openai", reason="openai is not installed: pip install -e '.[dev]'")
+
+import httpx2
+
+from coord.testing import LocalCluster
+from examples.playground import ROOT
+from examples.support import desk, model, scripted_model
+from examples.support.load_test import LoadTest
+from examples.support.report import PATIENCE_S, Customer, Report
+from tests.support.model_api import openai_client
+
+pytestmark = pytest.mark.slow
+
+SOURCE = Path(desk.__file__).read_text("utf-8")
+Run = Callable[..., Awaitable[Report]]
+
+
+class InMemory:
+    """A deployment with one worker."""
+
+    def __init__(self, cluster: LocalCluster, source: Path, patch: pytest.MonkeyPatch) -> None:
+        self.cluster, self.source, self.patch = cluster, source, patch
+        self.start()
+
+    def start(self) -> None:
+        spec = importlib.util.spec_from_file_location("deployed_desk", self.source)
+        module = importlib.util.module_from_spec(spec)
+        self.patch.setitem(sys.modules, spec.name, module)
+        spec.loader.exec_module(module)
+        self.workers = self.cluster.work(module.agent, slots=20, lease_ttl_ms=3_000)
+
+    async def kill_worker(self, name: str = "") -> None:
+        self.workers.kill()
+
+    async def kill_leader(self) -> None:
+        await self.cluster.lose_leader()
+
+    async def deploy(self) -> None:
+        await self.workers.stop()
+        self.start()
+
+
+@pytest.fixture
+def run(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
+    client = openai_client(httpx2.ASGITransport(scripted_model.create_app()), "http://127.0.0.1:9")
+    monkeypatch.setattr(model, "client", lambda: client)
+    monkeypatch.setenv("SUPPORT_MODEL", "scripted")
+
+    def start(customers: int, source: str = SOURCE) -> Awaitable[Report]:
+        path = tmp_path / "desk.py"
+        path.write_text(source, "utf-8")
+        return LoadTest(cluster.client, InMemory(cluster, path, monkeypatch), customers).run()
+
+    return start
+
+
+async def test_every_event_hits_and_every_answer_is_right(run: Run) -> None:
+    report = await run(17)
+    assert report.verdict()
+    assert [report.counts[one] for one in ("parked", "kept", "rerun", "failed")] == [5, 3, 2, 4]
+    openings = {
+        one.order: one.approved.partition(" Order")[0] for one in report.customers if one.approved
+    }
+    old, new = scripted_model.BRIEF, scripted_model.WARM
+    assert openings == {10: old, 50: new, 130: new, 170: old}
+    assert sorted(report.payments) == [10, 50, 130, 170]
+
+
+RECEIVE = "message = await ctx.receive_message(returns=Ticket)"
+BUGS = {
+    "unapproved text": (
+        "return offer.letter",
+        "return await model.stream(ctx, chat.prompt(f'{TONE} Facts: Order 10 is refunded.'))",
+        f"customer/10 got ['{scripted_model.WARM}",
+    ),
+    "doubled refund": ("ctx.idempotency_key", "str(ctx.fencing_token)", "refunded 2 times"),
+    "state lost with the instance": (
+        RECEIVE,
+        f"{RECEIVE}\n    if await ctx.client.mailboxes.dead_letters(ctx.mailbox): history = ()",
+        "What is the number of your order?",
+    ),
+    "bad message accepted": (
+        RECEIVE,
+        "message = await ctx.receive_message(returns=Ticket | dict[Literal['photo'], str])\n"
+        "    if isinstance(message.value, dict):\n"
+        "        await ctx.reply(message, 'Thanks')\n"
+        "        ctx.restart(history)",
+        "expected an error and one dead letter",
+    ),
+    "edit without effect": ("{TONE} Facts: Order", "Facts: Order", "prompt edit affected no"),
+}
+
+
+@pytest.mark.parametrize("bug", BUGS)
+async def test_a_planted_bug_fails_the_run(
+    run: Run, capsys: pytest.CaptureFixture[str], bug: str
+) -> None:
+    right, wrong, error = BUGS[bug]
+    assert SOURCE.count(right) == 1
+    assert not (await run(1, SOURCE.replace(right, wrong))).verdict()
+    assert error in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {},
+        {"payments": []},
+        {"payments": [10, 11]},
+        {"latencies_s": [0.5] * 19},
+        {"latencies_s": [0.5] * 19 + [PATIENCE_S + 1]},
+        {"latencies_s": [2.5] * 20},
+        {"latencies_s": []},
+        {"counts": Counter(parked=1, failed=1)},
+    ],
+)
+def test_the_verdict(change: dict[str, object]) -> None:
+    customers = [Customer(10, approved="Refunded."), *map(Customer, range(11, 20))]
+    for one in customers:
+        one.answers = one.expected()
+    report = Report(customers, [10], [0.5] * 20, Counter(interrupted=1, parked=1, failed=1))
+    assert replace(report, **change).verdict() is (not change)
+
+
+@pytest.mark.long
+@pytest.mark.integration
+@pytest.mark.timeout(900)
+def test_two_hundred_conversations_on_real_processes() -> None:
+    """The latency depends on the machine, so this checks everything else."""
+    command = [sys.executable, "-m", "examples", "support"]
+    output = subprocess.run(
+        command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False
+    ).stdout
+    print(output)
+    assert "200 of 200 with every answer correct" in output
+    assert "40 paid, 0 wrong or missing" in output
+    errors = [line for line in output.splitlines() if line.startswith("error")]
+    assert [line for line in errors if "latency" not in line] == []
