@@ -937,6 +937,7 @@ READS: dict[str, tuple[Any, ...]] = {
     "tasks.get": ("TASK",),
     "tasks.list": ("stale",),
     "tasks.explain": ("TASK",),
+    "tasks.approvals": (),
     "journal.read": ("TASK",),
     "queues.list": (),
     "queues.get": ("stale",),

@@ -137,6 +137,9 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         if node.node.server.state_machine.state.level >= 8:
             await ask(admin, "Mailboxes/Send", mailbox="m", value=SECRET)
             await ask(admin, "Mailboxes/Receive", mailbox="m", call={**held, "key": "got"})
+        if node.node.server.state_machine.state.level >= 9:
+            request = {"name": "n", "content": SECRET, "summary": SECRET.decode()}
+            await ask(admin, "Waits/RequestApproval", call={**held, "key": "a"}, **request)
         await ask(admin, "Scheduling/TakeLimit", **held, name="money", use=1, cost=1)
         nodes = [
             {"name": "first", "task": _task("flow")},

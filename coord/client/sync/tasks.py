@@ -45,6 +45,72 @@ class Tasks:
         self._loop = loop
         self._inner = inner
 
+    def approvals(
+        self,
+        task_id: str = "",
+        *,
+        type: str = "",  # noqa: A002
+        decidable: bool = False,
+        limit: int | None = None,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[TaskApproval]:
+        """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
+        all queues that the caller may read. With `decidable`, return only what the caller may
+        decide."""
+        return self._loop.run(
+            self._inner.approvals(
+                task_id,
+                type=type,
+                decidable=decidable,
+                limit=limit,
+                stale=stale,
+                timeout_ms=timeout_ms,
+            )
+        )
+
+    def wait_for_approval(
+        self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+    ) -> TaskApproval:
+        """Poll until a task has a pending request for this approval, and return the oldest. Raises
+        FailedPreconditionError if the task finishes first, and DeadlineError after `wait_ms`."""
+        return self._loop.run(
+            self._inner.wait_for_approval(task_id, name, wait_ms=wait_ms, timeout_ms=timeout_ms)
+        )
+
+    def approval_content(self, approval: TaskApproval, *, timeout_ms: int | None = None) -> Any:
+        """Return the whole content of a request for approval, as bytes or plain JSON data."""
+        return self._loop.run(self._inner.approval_content(approval, timeout_ms=timeout_ms))
+
+    def decide(
+        self,
+        task_id: str,
+        name: str,
+        *,
+        approve: bool,
+        request_id: int = 0,
+        by: str = "",
+        reason: str = "",
+        timeout_ms: int | None = None,
+    ) -> int:
+        """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
+        the `request_id` that the person saw, so that the decision cannot apply to a newer request
+        with the same name. `by` names the person; a secured cluster uses the authenticated user.
+
+        Raises FailedPreconditionError if the request is not pending, unless the same person has
+        made the same decision. Raises PermissionDeniedError if the user may not decide."""
+        return self._loop.run(
+            self._inner.decide(
+                task_id,
+                name,
+                approve=approve,
+                request_id=request_id,
+                by=by,
+                reason=reason,
+                timeout_ms=timeout_ms,
+            )
+        )
+
     def heartbeat(
         self, items: Sequence[HeartbeatItem], *, timeout_ms: int | None = None
     ) -> builtins.list[ItemResult]:
@@ -489,72 +555,6 @@ class Tasks:
         finished."""
         return self._loop.run(
             self._inner.signal(task_id, name, value, signal_id=signal_id, timeout_ms=timeout_ms)
-        )
-
-    def approvals(
-        self,
-        task_id: str = "",
-        *,
-        type: str = "",  # noqa: A002
-        decidable: bool = False,
-        limit: int | None = None,
-        stale: Stale | None = None,
-        timeout_ms: int | None = None,
-    ) -> builtins.list[TaskApproval]:
-        """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
-        all queues that the caller may read. With `decidable`, return only what the caller may
-        decide."""
-        return self._loop.run(
-            self._inner.approvals(
-                task_id,
-                type=type,
-                decidable=decidable,
-                limit=limit,
-                stale=stale,
-                timeout_ms=timeout_ms,
-            )
-        )
-
-    def wait_for_approval(
-        self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
-    ) -> TaskApproval:
-        """Poll until a task has a pending request for this approval, and return the oldest. Raises
-        FailedPreconditionError if the task finishes first, and DeadlineError after `wait_ms`."""
-        return self._loop.run(
-            self._inner.wait_for_approval(task_id, name, wait_ms=wait_ms, timeout_ms=timeout_ms)
-        )
-
-    def approval_content(self, approval: TaskApproval, *, timeout_ms: int | None = None) -> Any:
-        """Return the whole content of a request for approval, as bytes or plain JSON data."""
-        return self._loop.run(self._inner.approval_content(approval, timeout_ms=timeout_ms))
-
-    def decide(
-        self,
-        task_id: str,
-        name: str,
-        *,
-        approve: bool,
-        request_id: int = 0,
-        by: str = "",
-        reason: str = "",
-        timeout_ms: int | None = None,
-    ) -> int:
-        """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
-        the `request_id` that the person saw, so that the decision cannot apply to a newer request
-        with the same name. `by` names the person; a secured cluster uses the authenticated user.
-
-        Raises FailedPreconditionError if the request is not pending, unless the same person has
-        made the same decision. Raises PermissionDeniedError if the user may not decide."""
-        return self._loop.run(
-            self._inner.decide(
-                task_id,
-                name,
-                approve=approve,
-                request_id=request_id,
-                by=by,
-                reason=reason,
-                timeout_ms=timeout_ms,
-            )
         )
 
     def explain(

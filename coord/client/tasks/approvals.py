@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import json
 from dataclasses import fields
 from typing import Any, Final, Protocol
@@ -50,51 +51,104 @@ LIST = ClientMethod(
 )
 
 
-async def list_pending(
-    core: ClientContext, limit: int | None, stale: Stale | None, timeout_ms: int | None, **only: Any
-) -> list[TaskApproval]:
-    """See `Tasks.approvals`."""
-    if limit is not None and limit < 1:
-        raise ValueError(f"limit must be at least 1, or None for all, not {limit}")
-    deadline, request = core.deadline(timeout_ms), pb.ListTaskApprovalsRequest(**only)
-    if stale is not None:
-        stale.begin()
-    found: list[TaskApproval] = []
-    while True:
-        request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
-        reply = await core.ask(LIST, request, deadline, stale)
-        found += map(_approval_from, reply.pending)
-        if not reply.next_revision or len(found) == limit:
-            return found
-        request.next_revision, request.next_entry = reply.next_revision, reply.next_entry
+class TaskApprovals:
+    """The methods of `Tasks` that list and decide approvals."""
+
+    _core: ClientContext
+
+    async def approvals(
+        self,
+        task_id: str = "",
+        *,
+        type: str = "",  # noqa: A002 - as in TaskSpec
+        decidable: bool = False,
+        limit: int | None = None,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[TaskApproval]:
+        """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
+        all queues that the caller may read. With `decidable`, return only what the caller may
+        decide."""
+        if limit is not None and limit < 1:
+            raise ValueError(f"limit must be at least 1, or None for all, not {limit}")
+        deadline = self._core.deadline(timeout_ms)
+        request = pb.ListTaskApprovalsRequest(task_id=task_id, type=type, decidable=decidable)
+        if stale is not None:
+            stale.begin()
+        found: list[TaskApproval] = []
+        while True:
+            request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
+            reply = await self._core.ask(LIST, request, deadline, stale)
+            found += map(_approval_from, reply.pending)
+            if not reply.next_revision or len(found) == limit:
+                return found
+            request.next_revision, request.next_entry = reply.next_revision, reply.next_entry
+
+    async def wait_for_approval(
+        self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+    ) -> TaskApproval:
+        """Poll until a task has a pending request for this approval, and return the oldest. Raises
+        FailedPreconditionError if the task finishes first, and DeadlineError after `wait_ms`."""
+        end, pause_ms = end_of_wait(wait_ms), _FIRST_PAUSE_MS
+        get = GetTaskRequest(task_id=task_id, omit_payload=True, accept_pointers=True)
+        while True:
+            for one in reversed(await self.approvals(task_id, timeout_ms=timeout_ms)):
+                if one.name == name:
+                    return one
+            task = task_from((await self._core.read(GET_TASK, get, timeout_ms)).task)
+            if task.finished:
+                text = f"task {task_id} is {task.state}, so it will not request approval {name!r}"
+                raise FailedPreconditionError(text, "TASK_FINISHED")
+            left_ms = pause_ms if end is None else end.remaining_ms
+            if left_ms <= 0:
+                text = f"task {task_id} did not request approval {name!r} in time"
+                raise DeadlineError(text, "DEADLINE_EXCEEDED", retryable=True)
+            await asyncio.sleep(min(pause_ms, left_ms) / 1_000)
+            pause_ms = min(2 * pause_ms, _LONGEST_PAUSE_MS)
+
+    async def approval_content(
+        self, approval: TaskApproval, *, timeout_ms: int | None = None
+    ) -> Any:
+        """Return the whole content of a request for approval, as bytes or plain JSON data."""
+        data = (await stored_content(Journal(self._core), approval, timeout_ms=timeout_ms)).outcome
+        return data[1:] if data.startswith(BYTES_MARK) else json.loads(data or b"null")
+
+    async def decide(
+        self,
+        task_id: str,
+        name: str,
+        *,
+        approve: bool,
+        request_id: int = 0,
+        by: str = "",
+        reason: str = "",
+        timeout_ms: int | None = None,
+    ) -> int:
+        """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
+        the `request_id` that the person saw, so that the decision cannot apply to a newer request
+        with the same name. `by` names the person; a secured cluster uses the authenticated user.
+
+        Raises FailedPreconditionError if the request is not pending, unless the same person has
+        made the same decision. Raises PermissionDeniedError if the user may not decide.
+        """
+        reply = await write(
+            self._core,
+            DECIDE,
+            timeout_ms,
+            task_id=task_id,
+            name=name,
+            approve=approve,
+            request_id=request_id,
+            by=by,
+            reason=reason,
+        )
+        return int(reply.request_id)
 
 
 def _approval_from(message: pb.TaskApproval) -> TaskApproval:
     values = {one.name: getattr(message, one.name) for one in fields(TaskApproval)}
     values["roles"] = tuple(message.roles)
     return TaskApproval(**values)
-
-
-async def await_pending(
-    core: ClientContext, task_id: str, name: str, wait_ms: int | None, timeout_ms: int | None
-) -> TaskApproval:
-    """See `Tasks.wait_for_approval`."""
-    end, pause_ms = end_of_wait(wait_ms), _FIRST_PAUSE_MS
-    get = GetTaskRequest(task_id=task_id, omit_payload=True, accept_pointers=True)
-    while True:
-        for one in reversed(await list_pending(core, None, None, timeout_ms, task_id=task_id)):
-            if one.name == name:
-                return one
-        task = task_from((await core.read(GET_TASK, get, timeout_ms)).task)
-        if task.finished:
-            text = f"task {task_id} is {task.state}, so it will not request approval {name!r}"
-            raise FailedPreconditionError(text, "TASK_FINISHED")
-        left_ms = pause_ms if end is None else end.remaining_ms
-        if left_ms <= 0:
-            text = f"task {task_id} did not request approval {name!r} in time"
-            raise DeadlineError(text, "DEADLINE_EXCEEDED", retryable=True)
-        await asyncio.sleep(min(pause_ms, left_ms) / 1_000)
-        pause_ms = min(2 * pause_ms, _LONGEST_PAUSE_MS)
 
 
 async def stored_content(journal: Journal, approval: TaskApproval, **options: Any) -> JournalEntry:
@@ -108,17 +162,6 @@ async def stored_content(journal: Journal, approval: TaskApproval, **options: An
         f"task {task_id} has discarded this request for approval {name!r}: reload the list",
         "APPROVAL_NOT_PENDING",
     )
-
-
-async def read_content(core: ClientContext, approval: TaskApproval, timeout_ms: int | None) -> Any:
-    """See `Tasks.approval_content`."""
-    data = (await stored_content(Journal(core), approval, timeout_ms=timeout_ms)).outcome
-    return data[1:] if data.startswith(BYTES_MARK) else json.loads(data or b"null")
-
-
-async def send_decision(core: ClientContext, timeout_ms: int | None, **decision: Any) -> int:
-    """See `Tasks.decide`."""
-    return int((await write(core, DECIDE, timeout_ms, **decision)).request_id)
 
 
 class _Client(Protocol):

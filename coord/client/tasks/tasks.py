@@ -8,10 +8,9 @@ import uuid
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Unpack
+from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
 
-from coord.client.approval_types import TaskApproval
 from coord.client.blobs.large_values import has_pointers, still_there, whole_task, whole_tasks
 from coord.client.context import ClientContext
 from coord.client.family_types import Parent
@@ -19,7 +18,7 @@ from coord.client.journal_types import RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks import loading, resolving
-from coord.client.tasks.approvals import await_pending, list_pending, read_content, send_decision
+from coord.client.tasks.approvals import TaskApprovals
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
@@ -83,7 +82,7 @@ FORK_TASK = ClientMethod(
 _Submits = Batcher[Item, SubmittedTask]
 
 
-class Tasks(HeldTasks):
+class Tasks(HeldTasks, TaskApprovals):
     """Submit, claim, complete and inspect tasks. Every method accepts `timeout_ms`, which defaults
     to the client's. Failures raise CoordError, which indicates whether the operation may have taken
     effect."""
@@ -530,65 +529,6 @@ class Tasks(HeldTasks):
             )
 
         return (await self._core.write(SIGNAL, build, timeout_ms)).woken
-
-    async def approvals(
-        self,
-        task_id: str = "",
-        *,
-        type: str = "",  # noqa: A002
-        decidable: bool = False,
-        limit: int | None = None,
-        stale: Stale | None = None,
-        timeout_ms: int | None = None,
-    ) -> builtins.list[TaskApproval]:
-        """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
-        all queues that the caller may read. With `decidable`, return only what the caller may
-        decide."""
-        return await list_pending(
-            self._core, limit, stale, timeout_ms, task_id=task_id, type=type, decidable=decidable
-        )
-
-    async def wait_for_approval(
-        self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
-    ) -> TaskApproval:
-        """Poll until a task has a pending request for this approval, and return the oldest. Raises
-        FailedPreconditionError if the task finishes first, and DeadlineError after `wait_ms`."""
-        return await await_pending(self._core, task_id, name, wait_ms, timeout_ms)
-
-    async def approval_content(
-        self, approval: TaskApproval, *, timeout_ms: int | None = None
-    ) -> Any:
-        """Return the whole content of a request for approval, as bytes or plain JSON data."""
-        return await read_content(self._core, approval, timeout_ms)
-
-    async def decide(
-        self,
-        task_id: str,
-        name: str,
-        *,
-        approve: bool,
-        request_id: int = 0,
-        by: str = "",
-        reason: str = "",
-        timeout_ms: int | None = None,
-    ) -> int:
-        """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
-        the `request_id` that the person saw, so that the decision cannot apply to a newer request
-        with the same name. `by` names the person; a secured cluster uses the authenticated user.
-
-        Raises FailedPreconditionError if the request is not pending, unless the same person has
-        made the same decision. Raises PermissionDeniedError if the user may not decide.
-        """
-        return await send_decision(
-            self._core,
-            timeout_ms,
-            task_id=task_id,
-            name=name,
-            approve=approve,
-            request_id=request_id,
-            by=by,
-            reason=reason,
-        )
 
     async def explain(
         self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
