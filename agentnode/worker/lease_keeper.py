@@ -212,7 +212,7 @@ async def keep(fd: int, groups_fd: int, parent_pid: int, endpoints: str) -> None
     """Serve one worker until it ends."""
     async with Client(endpoints, name=f"keeper of {parent_pid}", use_session=False) as client:
         keeper = Keeper(client, socket.socket(fileno=fd), parent_pid)
-        died = asyncio.create_task(keeper.worker_died())
+        died: asyncio.Future[Any] = asyncio.create_task(keeper.worker_died())
         renewing = asyncio.gather(keeper.begin(), keeper.keep_leases(), keeper.keep_session())
         await asyncio.wait([died, renewing], return_when=asyncio.FIRST_COMPLETED)
         if died.done() and died.result():

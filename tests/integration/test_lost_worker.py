@@ -75,7 +75,7 @@ def shell_out() -> None:
 
 @agent.task()
 def crash_in_effect(ctx) -> None:
-    ctx.effect(lambda: (pay(ctx.task_id), os._exit(1)))
+    ctx.once("pay", lambda: (pay(ctx.task_id), os._exit(1)))
 """
 READY = "leases are renewed by a separate process"
 
@@ -191,4 +191,4 @@ async def test_the_crash_of_a_shared_process_repeats_no_effect(client, tmp_path)
     async with worker(tmp_path, client):
         (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
     assert (tmp_path / "payments").read_text().split() == ids
-    assert "InDoubt" in task.last_error
+    assert "UnfinishedSideEffectError" in task.last_error
