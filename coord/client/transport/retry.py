@@ -1,6 +1,6 @@
 """The repetition of a call until it has an answer or its time is over.
 
-The bytes of a request, and with them its session and sequence, stay the same over all attempts. So
+The bytes of a write, and with them its session and sequence, stay the same over all attempts. So
 the cluster answers a repeat with the first reply, instead of carrying it out twice (Raft
 dissertation, section 6.3). That is why the client also repeats an attempt of unknown outcome, if
 the request allows it: it is `repeatable` if it is deduplicated, or a read. A refusal that follows
@@ -11,10 +11,12 @@ state. A read has no outcome beside its reply, so of its attempts only the last 
 from __future__ import annotations
 
 import asyncio
+import copy
+import math
 import random
 from collections.abc import Callable, Coroutine, Iterable
 from operator import attrgetter
-from typing import Any
+from typing import Any, cast
 
 from coord import clock
 from coord.client.transport.channel import ClientMethod, Connection, Metadata, Rep, Req
@@ -163,6 +165,7 @@ class Caller:
         metadata: Metadata,
     ) -> Rep:
         deadline = attempts.deadline
+        wait_ends_s = clock.now_s() + wait_ms / 1_000
         await self.discovery.ready(deadline.remaining_s)
         while True:
             attempts.check_time()
@@ -183,6 +186,8 @@ class Caller:
                 if watch is not None:
                     self.discovery.liveness.end(connection, watch)
             await asyncio.sleep(attempts.pause_s(self.discovery.has_unsuspected()))
+            if wait_ms and attempts.reads:
+                request = _waiting_until(request, wait_ends_s)
 
     def _attempt_s(self, deadline: Deadline, wait_ms: int) -> float:
         """Return how long one attempt may take. Nobody watches a call that waits on purpose, so it
@@ -244,6 +249,14 @@ class Caller:
             self.discovery.answered(connection)
 
 
+def _waiting_until(request: Req, end_s: float) -> Req:
+    """Return a long poll for the rest of its wait. If a retry asked for the whole wait again, the
+    node would hold it until just before the deadline, and the response could arrive too late."""
+    shorter: Any = copy.copy(request)
+    shorter.wait_ms = max(1, math.ceil((end_s - clock.now_s()) * 1_000))
+    return cast(Req, shorter)
+
+
 class _Attempts:
     """The attempts of one call, and what they have shown so far."""
 
@@ -258,7 +271,7 @@ class _Attempts:
         self.deadline = deadline
         self.under_way = False  # an attempt was sent and has not ended
         self._repeatable = repeatable
-        self._reads = reads
+        self.reads = reads
         self._on_failure = on_failure
         self._unknown: CoordError | None = None
         self._last: CoordError | None = None
@@ -296,12 +309,12 @@ class _Attempts:
     def _remember(self, error: CoordError) -> None:
         self._count += 1
         self._before_last, self._last = self._last, error
-        error.read_only = self._reads
+        error.read_only = self.reads
         if isinstance(error, NoLeaderError):
             self._no_leader = error
         if self._on_failure is not None:
             self._on_failure(error)
-        if self._reads:
+        if self.reads:
             self._unknown = None
 
     def pause_s(self, another_node: bool) -> float:
@@ -320,7 +333,7 @@ class _Attempts:
 
     def closed(self) -> CoordError:
         """Return the error with which the call ends when the client is closed."""
-        unknown = self._unknown is not None or (self.under_way and not self._reads)
+        unknown = self._unknown is not None or (self.under_way and not self.reads)
         if unknown:
             message = "the client was closed before a response arrived"
             return OutcomeUnknownError(message, "OUTCOME_UNKNOWN")
@@ -328,7 +341,7 @@ class _Attempts:
 
     def _given_up(self) -> CoordError:
         error = self._last_word()
-        error.read_only = self._reads
+        error.read_only = self.reads
         return error
 
     def _last_word(self) -> CoordError:
@@ -338,7 +351,7 @@ class _Attempts:
             # The deadline cut the last attempt short, so the refusal before it names the cause. A
             # write may still have been applied.
             self._last = self._before_last
-            if self._reads:
+            if self.reads:
                 self._unknown = None
         if self._unknown is not None:
             message = f"no response {within}; last error: {self._last}"
