@@ -148,7 +148,7 @@ class Day:
         return [Order(one, turn) for one in self.customers if group in one]
 
     def work(self, release: Release) -> None:
-        self.workers = self.cluster.work(release.agent, workers=2, slots=len(self.customers))
+        self.workers = self.cluster.work(release.agent, workers=2, slots=600)
 
     async def deploy(self, release: Release) -> None:
         await self.workers.stop()
