@@ -40,10 +40,10 @@ REQUEST = ClientMethod(
 WITHDRAW = ClientMethod(
     _SERVICE + "WithdrawApproval", pb.WithdrawApprovalRequest, pb.WithdrawApprovalResponse
 )
-DECIDE = ClientMethod(
+DECIDE_TASK = ClientMethod(
     _SERVICE + "DecideApproval", pb.DecideApprovalRequest, pb.DecideApprovalResponse
 )
-LIST = ClientMethod(
+LIST_TASK_APPROVALS = ClientMethod(
     _SERVICE + "ListApprovals",
     pb.ListTaskApprovalsRequest,
     pb.ListTaskApprovalsResponse,
@@ -78,7 +78,7 @@ class TaskApprovals:
         found: list[TaskApproval] = []
         while True:
             request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
-            reply = await self._core.ask(LIST, request, deadline, stale)
+            reply = await self._core.ask(LIST_TASK_APPROVALS, request, deadline, stale)
             found += map(_approval_from, reply.pending)
             if not reply.next_revision or len(found) == limit:
                 return found
@@ -133,7 +133,7 @@ class TaskApprovals:
         """
         reply = await write(
             self._core,
-            DECIDE,
+            DECIDE_TASK,
             timeout_ms,
             task_id=task_id,
             name=name,
