@@ -12,7 +12,7 @@ from typing import Any
 from agentnode import PermanentError, Registry, RegistryRunner, WorkerConfig
 
 try:
-    from agentnode.app import serve  # the releases
+    from agentnode.app import serve  # up to 0.2.0
 except ImportError:
     from agentnode.process.app import serve
 

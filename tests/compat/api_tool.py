@@ -4,6 +4,9 @@ To record a release, run this script with the release first on the path:
 
     PYTHONPATH=RELEASE python tests/compat/api_tool.py > tests/compat/api/VERSION.json
 
+With the argument `extras`, it records the `EXTRAS` modules for VERSION-extras.json. That needs the
+frameworks of all adapters.
+
 The public API consists of the names in the `PUBLIC` modules, the classes that their functions
 return or their clients hold, the modules that define all these, the commands, and the protocol.
 A record maps the name of each part, such as `coord.client:Client.close`, to its description."""
@@ -33,6 +36,11 @@ PUBLIC = (
     *("coord.config", "coord.node.config", "coord.core.limits", "coord.core.base.limits"),
     *("coord.localcluster", "coord.testing", "coord.workflow.builder", "coord.workflow.files"),
     *("chaos.testing", "chaos.testbed", "chaos.run.testbed"),
+)
+EXTRAS = (
+    *("coord.integrations.a2a", "coord.integrations.langgraph", "coord.integrations.usage"),
+    *("coord.integrations.openai_agents", "coord.integrations.pydantic_ai"),
+    "coord.localcluster.playground",
 )
 NEVER_CONSTRUCTED = ("Limits", "Work")  # users read LIMITS, and call `client.tasks.work`
 OURS = ("coord.", "agentnode.", "chaos.")
@@ -139,10 +147,10 @@ def _client_parts() -> Iterator[type]:
             yield from (part for part in parts if part.__module__.startswith(OURS))
 
 
-def python_api() -> Record:
+def python_api(modules: tuple[str, ...] = PUBLIC) -> Record:
     record: Record = {}
     waiting: list[Any] = []
-    for module in _existing(PUBLIC):
+    for module in _existing(modules):
         for name in exported(module):
             value = getattr(module, name)
             is_defined = inspect.isclass(value) or inspect.isfunction(value)
@@ -353,6 +361,8 @@ def _call_breaks(was: list[list[str]], now: list[list[str]]) -> Iterator[str]:
 
 def main() -> None:
     record = python_api() | commands() | protocol()
+    if sys.argv[1:] == ["extras"]:
+        record = {name: one for name, one in python_api(EXTRAS).items() if name not in record}
     lines = [f"{json.dumps(name)}: {json.dumps(record[name])}" for name in sorted(record)]
     sys.stdout.write("{\n" + ",\n".join(lines) + "\n}\n")
 

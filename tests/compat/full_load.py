@@ -1,6 +1,6 @@
-"""Requests of every kind that feature level 7 knows: the log that its release records.
+"""Requests of every kind that feature level 7 knows: the log that releases from 0.2.0 on record.
 
-Only that release runs this module, in the process of `log_tool.py`. The load reads the release's
+Only those releases run this module, in the process of `log_tool.py`. The load reads the release's
 state to find tasks that are held and workflows that are running, so that most requests succeed."""
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from varied_load import QUEUES, Load, Made
 
 from coord.codec.envelope import NamespacedItem
 from coord.codec.kinds import CommandKind as Kind
-from coord.core.workflows.definitions import Approval
 from coord.pb import (
     auth_pb2,
     cluster_pb2,
@@ -22,6 +21,11 @@ from coord.pb import (
     wait_pb2,
 )
 from coord.pb import workflow_pb2 as flow
+
+try:  # 0.2.0
+    from coord.core.workflows.definitions import Approval
+except ImportError:
+    from coord.core.workflows.definitions.model import Approval
 
 FLOW_QUEUE = "flows"
 LIMITS = ("api", "tokens")

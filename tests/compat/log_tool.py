@@ -28,7 +28,7 @@ from coord.replication.entry_kinds import NO_OP, REGULAR
 from coord.replication.membership import encode_members
 from coord.replication.port import Member
 
-try:  # the releases
+try:  # up to 0.2.0
     from coord.journal import OsFileSystem, SnapshotMeta, SnapshotStore
     from coord.replication.boot import OpenStorage, open_storage
 except ImportError:
@@ -48,8 +48,8 @@ Entry = tuple[bytes, int, int]
 Found = dict[str, dict[str, str]]
 
 
-def open_data(path: str) -> OpenStorage:
-    return open_storage(path, "compat", "n1", wall_ms=1, incarnation=7, fs=OsFileSystem())
+def open_data(path: str, cluster_id: str = "compat") -> OpenStorage:
+    return open_storage(path, cluster_id, "n1", wall_ms=1, incarnation=7, fs=OsFileSystem())
 
 
 # ---- replaying

@@ -19,7 +19,11 @@ from tests.support.rpc import local_node
 
 pytestmark = pytest.mark.slow
 
-VERSIONS = ("0.1.0", "0.2.0", "0.3.0")  # of the agents, oldest first
+VERSIONS = (
+    "0.1.0",
+    "0.2.0",
+    "0.3.0",
+)  # that introduced a journal format; this build keeps the last
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +64,7 @@ async def take_turn(client: Client, orders: list[Order], age: int, name: str, le
             continue
         assert found == "ran"
         if level >= JOURNAL_LEVEL and not order.needs:  # the first agent with a journal sets it
-            order.needs = age if order.has_step else min(age, 1)
+            order.needs = min(age, len(VERSIONS) - 1 if order.has_step else 1)
         steps = ["priced"] if order.has_step and order.needs else []
         assert sorted(lines_of(order.file)) == ["paid", *steps]
 
@@ -73,8 +77,8 @@ def raised_at(*levels: int, long: bool = True) -> object:
 @pytest.mark.parametrize(
     "levels",
     [
-        raised_at(0, 0, 7, 7, 7, 8, 8, 8, long=False),
-        *(raised_at(*[level] * 7) for level in range(HIGHEST_LEVEL + 1)),
+        raised_at(0, 0, 7, 7, 7, 8, 8, 9, 9, 9, 9, long=False),
+        *(raised_at(*[level] * 9) for level in range(HIGHEST_LEVEL + 1)),
     ],
 )
 async def test_agents_take_turns(

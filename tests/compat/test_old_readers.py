@@ -1,4 +1,4 @@
-"""A released client never mistakes the pointer to a large value for the value."""
+"""A client older than 0.3.0 never mistakes the pointer to a large value for the value."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from coord.client import Client
-from tests.support.old_build import Build
+from tests.support.old_build import RELEASES, Build
 from tests.support.rpc import local_node
 
 READER = """
@@ -25,7 +25,9 @@ with Client(sys.argv[1]) as client:
 
 
 @pytest.mark.slow
-async def test_it_gets_no_task_and_a_clear_error(old: Build) -> None:
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
+async def test_it_gets_no_task_and_a_clear_error(releases: dict[str, Build], release: str) -> None:
+    old = releases[RELEASES[release]]
     async with local_node() as node, Client(node.address) as client:
         pointer = await client.blobs.upload_value(bytes(2 << 20), queue="q")
         task = await client.tasks.submit("q", pointer)

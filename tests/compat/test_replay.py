@@ -30,6 +30,8 @@ from tests.support.old_build import NEW, Build
 
 TOOL = str(Path(__file__).with_name("log_tool.py"))
 IMPORT_TOOL = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); import log_tool"
+# Later commands are replayed in `test_released_data.py` and `test_release_scenarios.py`.
+LOAD_LEVEL = 7
 
 pytestmark = pytest.mark.slow
 
@@ -91,7 +93,7 @@ def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None
     } <= kinds
     if old.level:
         for kind in CommandKind:
-            if KIND_LEVEL.get(kind, 0) <= old.level:
+            if KIND_LEVEL.get(kind, 0) <= min(old.level, LOAD_LEVEL):
                 assert recording.counts.get(f"accepted {kind.name}"), kind.name
         for state in ("COMPLETED", "FAILED", "CANCELLED", "COMPENSATING", "PAUSED", "TIMED_OUT"):
             assert recording.counts.get(f"workflow {state}"), state
@@ -107,8 +109,10 @@ def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
         same_from(at, results, recording.found)
 
 
-def test_a_snapshot_of_the_old_build_is_converted_whole(recording: Recording) -> None:
+def test_a_snapshot_of_the_old_build_is_converted_whole(recording: Recording, old: Build) -> None:
     """The values of the load are small, so the threshold is lowered."""
+    if old.level >= VALUES_LEVEL:
+        pytest.skip("this release already stores references")
     storage = log_tool.open_data(str(recording.folder / str(recording.snapshots[0])))
     try:
         rows = read_rows(log_tool.restored(storage)[0])
@@ -152,6 +156,8 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
     if old.level:
         change = "import coord.core.tasks.commands.match as rules; rules.CALLER_FIRST_LEVEL = 0"
+    if old.level == 8:
+        change = "import coord.core.workflows.operations.start as rules; rules.EXTENSIONS_LEVEL = 0"
     if COMPILED:
         pytest.skip("the compiled core cannot be changed from outside")
     start = recording.snapshots[0]

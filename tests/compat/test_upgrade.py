@@ -29,14 +29,13 @@ from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
 from tests.support.doctor import findings_of, has
 from tests.support.faults import acknowledged_more, endpoints, equal_digests, lead
 from tests.support.mixed_cluster import Churn, MixedCluster
-from tests.support.old_build import NEW, OLD_COMMITS, Build
+from tests.support.old_build import NEW, RELEASES, Build
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-RELEASES = dict(zip(("0.1.0", "0.2.0"), OLD_COMMITS, strict=True))
 MATRIX = list(product(RELEASES, ("stopped", "killed", "rolling"), (False, True), [3]))
-IN_CI = [("0.1.0", "killed", False, 1), ("0.2.0", "rolling", True, 3)]
+IN_CI = [("0.1.0", "killed", False, 1), ("0.2.0", "killed", True, 1), ("0.3.0", "rolling", True, 3)]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
 
@@ -221,7 +220,8 @@ async def roll(nodes: MixedCluster, old: Build, release: str, load: Load) -> Non
     cluster = nodes.cluster
     found = await findings_of(endpoints(cluster))
     assert has(found, f"ok versions : {release}"), found
-    assert has(found, "skipped clocks : clock skew not checked: the nodes run an older"), found
+    skipped = "skipped clocks : clock skew not checked: "
+    assert has(found, skipped + "the nodes run an older") == (old.level < 8), found
     await asyncio.to_thread(nodes.change, "n1", NEW)
     await lead(cluster, "n1")
     await works(*load)
@@ -233,7 +233,7 @@ async def roll(nodes: MixedCluster, old: Build, release: str, load: Load) -> Non
     await works(*load)
     found = await findings_of(cluster.endpoints[2])
     assert has(found, "warning versions"), found
-    assert has(found, "skipped clocks : clock skew not checked: no measurements from n3"), found
+    assert has(found, skipped + "no measurements from n3") == (old.level < 8), found
     await asyncio.to_thread(nodes.change, "n3", NEW)
 
 
@@ -295,7 +295,7 @@ async def test_builds_come_and_go(start: Start, old: Build) -> None:
     """Until the level is raised, a node can go back to the release. Leaders are killed, too."""
     choose, nodes = random.Random(0), start(old, True, 3)
     shown = NEW.run("-m", "coord.cli", "--endpoints", endpoints(nodes.cluster), "status")
-    assert shown.count(" 0.2.0 " if old.level else " 0.1.0 ") == 3
+    assert shown.count(f" {old.version} ") == 3
     async with under_load(nodes) as (load, churn):
         churn.start()
         for _ in range(10):

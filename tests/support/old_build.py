@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tarfile
 from dataclasses import dataclass
+from importlib.metadata import version
 from io import BytesIO
 from pathlib import Path
 
@@ -14,8 +15,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 
 ROOT = Path(__file__).resolve().parents[2]
 # The releases, and the highest feature level that each of them supports.
-OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7}
-LAST_RELEASE = "4f3888b9"
+OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7, "1a8ec2bd": 8}
+RELEASES = dict(zip(("0.1.0", "0.2.0", "0.3.0"), OLD_COMMITS, strict=True))
 SCENARIOS = "tests/scenario/core"
 
 
@@ -25,6 +26,7 @@ class Build:
 
     root: Path
     level: int
+    version: str
 
     @property
     def variables(self) -> dict[str, str]:
@@ -45,7 +47,7 @@ class Build:
         return ended.stdout
 
 
-NEW = Build(ROOT, HIGHEST_LEVEL)
+NEW = Build(ROOT, HIGHEST_LEVEL, version("coord-store"))
 
 
 def why_missing(commit: str) -> str:
@@ -64,8 +66,8 @@ def why_missing(commit: str) -> str:
 
 
 def extract(commit: str, folder: Path) -> Build:
-    """Put the build of a commit into `folder`. The last release comes with its scenarios."""
-    paths = ("tests/support", SCENARIOS) if commit == LAST_RELEASE else ()
+    """Put the build of a commit into `folder`. All but the first come with their scenarios."""
+    paths = ("tests/support", SCENARIOS) if OLD_COMMITS[commit] else ()
     ended = subprocess.run(
         ["git", "-C", str(ROOT), "archive", commit, "coord", "agentnode", *paths],
         capture_output=True,
@@ -73,8 +75,10 @@ def extract(commit: str, folder: Path) -> Build:
     )
     with tarfile.open(fileobj=BytesIO(ended.stdout)) as archive:
         archive.extractall(folder, filter="data")
-    # Both releases called themselves 0.1.0. Without this, they would find today's version.
-    metadata = folder / "coord_store-0.1.0.dist-info" / "METADATA"
+    # Without metadata, a release would find today's version. 0.2.0 called itself 0.1.0.
+    (release,) = [name for name, one in RELEASES.items() if one == commit]
+    own = "0.1.0" if release == "0.2.0" else release
+    metadata = folder / f"coord_store-{own}.dist-info" / "METADATA"
     metadata.parent.mkdir()
-    metadata.write_text("Metadata-Version: 2.1\nName: coord-store\nVersion: 0.1.0\n")
-    return Build(folder, OLD_COMMITS[commit])
+    metadata.write_text(f"Metadata-Version: 2.1\nName: coord-store\nVersion: {own}\n")
+    return Build(folder, OLD_COMMITS[commit], release)

@@ -1,0 +1,15 @@
+"""The adapters offer all that they offered in a release: see `tests/compat/api_tool.py`."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.compat.api_tool import breaks
+from tests.compat.test_released_api import released
+from tests.support.extras import needs_extra
+
+
+@pytest.mark.slow
+def test_everything_released_is_still_offered() -> None:
+    needs_extra("a2a", "langgraph", "openai-agents", "pydantic-ai")
+    assert list(breaks(released("0.3.0-extras"), {})) == []

@@ -1,0 +1,275 @@
+"""Records the data of a release: a data directory and a backup with work of every kind in flight.
+
+    python -m tests.compat.in_flight COMMIT
+
+The release runs `record` with its own node, client and worker. The archives in data/ must never be
+recorded again, and their journals need the handlers here to stay as they are."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import sys
+import tarfile
+import tempfile
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from agentnode import (
+    Agent,
+    Context,
+    Node,
+    PermanentError,
+    RegistryRunner,
+    Results,
+    Worker,
+    WorkerConfig,
+    approve,
+    hours,
+)
+from agentnode.sdk.connections import provided
+from coord.client import Client, Credentials, TaskState
+from coord.node.node import Hardware
+from coord.recovery.stopped import open_stopped
+from coord.security.tokens import TokenKind, new_token
+from tests.support.backups import Nodes, real_nodes
+from tests.support.old_build import extract
+from tests.support.secure_nodes import CLUSTER, Certificates
+
+DATA = Path(__file__).with_name("data")
+DAY_MS = 86_400_000
+ON_DISK, IN_A_BLOB = "d" * 5_000, "b" * 1_200_000
+
+agent = Agent(queue="work")
+paid: list[str] = []  # the steps and effects that this process has run
+outage: set[str] = set()
+
+
+async def pay(what: str) -> str:
+    paid.append(what[:20])
+    return what
+
+
+async def refuse() -> None:
+    paid.append("refuse")
+    raise ValueError("refused")
+
+
+@agent.task()
+async def order(ctx: Context, text: str) -> list[Any]:
+    draft = await ctx.step(pay, text)
+    try:
+        await ctx.step(refuse)
+    except ValueError as error:
+        draft += str(error)
+    receipt = await ctx.once("charge", lambda: pay("charge"))
+    early, late = await asyncio.gather(ctx.wait("early"), ctx.wait("late"))
+    return [len(draft), receipt, early, late]
+
+
+@agent.task()
+async def fragile(ctx: Context, text: str) -> str:
+    notes = await ctx.step(pay, text)
+    if outage:
+        raise PermanentError("the provider is down")
+    return notes
+
+
+@agent.task()
+async def nap(ctx: Context) -> str:
+    await ctx.sleep(60_000)
+    return "awake"
+
+
+@agent.task()
+async def watch(ctx: Context, key: str) -> str:
+    await ctx.step(pay, key)
+    return (await ctx.board.named("shared").watch(key, returns=str)).value
+
+
+@agent.task()
+async def parent(ctx: Context) -> list[str]:
+    return list(await asyncio.gather(ctx.call(watch, "old"), ctx.call(watch, "new")))
+
+
+@agent.task(cache_ms=hours(24))
+async def translate(text: str) -> str:
+    return await pay(text[::-1])
+
+
+@agent.task()
+async def plan(ctx: Context) -> list[str]:
+    await ctx.board.set("title", await pay("title"))
+    return ["old", "new"]
+
+
+@agent.task()
+async def assemble(ctx: Context, parts: Results[str]) -> list[str]:
+    return [await ctx.board.get("title"), *await parts.all()]
+
+
+@agent.workflow()
+def report() -> Node[list[str]]:
+    return assemble.node(watch.map(plan.node().items)).when(approve("editor").approved)
+
+
+@agent.workflow()
+def inner() -> Node[str]:
+    return fragile.node("nested")
+
+
+@agent.workflow()
+def outer() -> Node[str]:
+    return inner.node()
+
+
+@agent.mailbox("cart")
+async def cart(ctx: Context, items: tuple[str, ...] = ()) -> None:
+    message = await ctx.receive_message(returns=str)
+    items = (*items, message.value)
+    await ctx.reply(message, items)
+    ctx.restart(items)
+
+
+@asynccontextmanager
+async def serving(
+    folder: Path, hardware: Hardware | None = None, **settings: Any
+) -> AsyncIterator[tuple[Nodes, Callable[[str], Client]]]:
+    """Run a node on `folder`/n1 with new certificates. Yield it, and what connects with a token."""
+    certificates = Certificates.create()
+    tls_dir = certificates.write(folder / "tls", "n1")
+    async with real_nodes(
+        folder, 1, hardware, cluster_id=CLUSTER, tls_dir=tls_dir, **settings
+    ) as nodes:
+
+        def connect(token: str) -> Client:
+            credentials = Credentials(token, certificates.authority.pem)
+            return Client(
+                nodes.endpoints,
+                credentials=credentials,
+                session_ttl_ms=DAY_MS,
+                end_session=False,
+                timeout_ms=60_000,
+            )
+
+        yield nodes, connect
+
+
+@asynccontextmanager
+async def working(client: Client) -> AsyncIterator[None]:
+    config = WorkerConfig(("work",), slots=16, lease_ttl_ms=600_000)
+    worker = Worker(client, RegistryRunner(agent.registry), config)
+    running = asyncio.create_task(worker.run())
+    try:
+        yield
+    finally:
+        worker.stop()
+        await running
+
+
+async def until(condition: Callable[[], Awaitable[bool]]) -> None:
+    async with asyncio.timeout(60):
+        while not await condition():  # noqa: ASYNC110 - the state is in the cluster
+            await asyncio.sleep(0.05)
+
+
+async def _start_handlers(client: Client) -> dict[str, str]:
+    async def is_idle() -> bool:
+        queue = await client.queues.get("work")
+        return not queue.ready + queue.claimed + queue.scheduled
+
+    outage.add("provider")
+    await client.boards.named("shared").set("old", ON_DISK)
+    submits = {"order": order.submit(IN_A_BLOB), "dead": fragile.submit(ON_DISK)}
+    submits |= {"nap": nap.submit(), "parent": parent.submit(), "cached": translate.submit("abc")}
+    ids = {name: (await submit).task_id for name, submit in submits.items()}
+    await client.tasks.signal(ids["order"], "early", 1)
+    async with working(client):
+        for name, workflow in (("running", report), ("paused", report), ("failed", outer)):
+            await workflow.start(id=name)
+        for name in ("cart/ann", "cart/bob"):
+            await client.mailboxes.request(name, "tea")
+        await until(is_idle)
+    await client.workflows.pause("paused")
+    await client.mailboxes.send("cart/bob", "milk")
+    await client.schedules.put("hourly", every_ms=3_600_000, task=translate.spec("abc"))
+    return ids
+
+
+async def _start_plain_tasks(client: Client) -> dict[str, Any]:
+    tasks, found = client.tasks, {}
+    await client.limits.set("api", slots=1)
+    for name in ("ready", "claimed", "completed", "cancelled", "scheduled"):
+        options: Any = {"scheduled": {"delay_ms": 60_000}, "claimed": {"limits": {"api": 1}}}
+        submitted = await tasks.submit(name, b"in", idempotency_key="k", **options.get(name, {}))
+        found[name] = submitted.task_id
+    await tasks.cancel(found["cancelled"])
+    await tasks.complete((await tasks.claim(["completed"]))[0], b"out")
+    (held,) = await tasks.claim(["claimed"], lease_ttl_ms=DAY_MS)
+    return {**found, "task_token": held.fencing_token}
+
+
+async def _store_data(client: Client) -> dict[str, Any]:
+    topics = client.topics
+    for number in range(4):
+        await topics.publish("orders", number, message_id=f"m{number}")
+    await topics.subscribe("orders", "billing", ack_wait_ms=60_000)
+    acknowledged, rejected, _ = await topics.fetch("orders", "billing", 3)
+    await topics.ack(acknowledged)
+    await topics.reject(rejected, "invalid")
+    await client.blobs.put("manual", IN_A_BLOB.encode())
+    lease = await client.leases.grant(DAY_MS)
+    await client.kv.put("leased", b"1", lease=lease.id)
+    lock = await client.locks.acquire("report")
+    assert lock is not None
+    assert await client.semaphores.acquire("pool", 1)
+    await client.auth.put_user("ann", ["submitter"])
+    return {
+        "key_revision": await client.kv.put("kept", b"1"),
+        "lease": lease.id,
+        "lock_token": lock.fencing_token,
+        "ann": (await client.auth.create_token("ann")).text,
+    }
+
+
+async def record(folder: Path) -> None:
+    """Write the directories n1 and backup, and facts.json with the ids of the work."""
+    admin = new_token(TokenKind.ACCESS)
+    settings: Any = {"admin_token_hash": admin.secret_hash.hex(), "snapshot_entries": 100}
+    async with serving(folder, segment_bytes=1 << 20, **settings) as (nodes, connect):
+        await until(
+            lambda: asyncio.sleep(0, "guarded" in nodes.running[0].server.backend.state.settings)
+        )
+        async with connect(admin.text) as client:
+            with provided(lambda: client):
+                facts: dict[str, Any] = await _start_handlers(client)
+        async with connect(admin.text) as client:  # a session without the worker's offer
+            while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
+                await client.kv.put("filler", b"")
+            facts |= await _start_plain_tasks(client) | await _store_data(client)
+            states = {task.state for task in await client.tasks.list()}
+            assert states == {one for one in TaskState if one > 0}, states
+            await client.backups.create(folder / "backup")
+            await nodes.stop()  # before the client releases anything
+    with open_stopped(folder / "n1") as node:
+        facts |= {"admin": admin.text, "digest": node.machine.digest(), "wall_ns": time.time_ns()}
+    (folder / "facts.json").write_text(json.dumps(facts))
+
+
+def main(commit: str) -> None:
+    with tempfile.TemporaryDirectory() as temporary:
+        build, out = extract(commit, Path(temporary)), Path(temporary, "out")
+        (build.root / "tests/compat").mkdir()
+        shutil.copy(__file__, build.root / "tests/compat")
+        build.run("-c", f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))")
+        with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
+            for name in ("n1", "backup", "facts.json"):
+                archive.add(out / name, name)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

@@ -1,0 +1,196 @@
+"""This build opens the data directory and the backup of 0.3.0, and finishes their work.
+
+`in_flight.py` recorded both. The node's calendar starts at the recording, so they do not age."""
+
+from __future__ import annotations
+
+import json
+import tarfile
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from coord.client import Client, NotFoundError, PermissionDeniedError, TaskHandle, TaskState
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.invariants import check_state
+from coord.core.machine import Machine
+from coord.node.node import Hardware
+from coord.recovery.backups import restore_file
+from coord.recovery.recover import count_missing_values
+from coord.recovery.seed import Target
+from coord.recovery.stopped import open_stopped
+from tests.compat import in_flight, log_tool
+from tests.compat.in_flight import IN_A_BLOB, ON_DISK, serving, translate, until, working
+from tests.support.secure_nodes import CLUSTER
+
+Facts = dict[str, Any]
+LEVEL = 8
+
+
+@pytest.fixture
+def facts(tmp_path: Path) -> Facts:
+    with tarfile.open(in_flight.DATA / "0.3.0.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    in_flight.paid.clear()
+    return json.loads((tmp_path / "facts.json").read_text())
+
+
+class Clocks:
+    def __init__(self, wall_ns: int) -> None:
+        self._skipped_ns, offset_ns = 0, wall_ns - time.monotonic_ns()
+        self.hardware = Hardware(monotonic_ns=self._now, wall_ns=lambda: self._now() + offset_ns)
+
+    def _now(self) -> int:
+        return time.monotonic_ns() + self._skipped_ns
+
+    async def skip(self, client: Client, minutes: int) -> None:
+        self._skipped_ns += minutes * 60 * 10**9
+        await client.kv.put("filler", b"")  # only a log entry advances cluster time
+
+
+def test_the_snapshot_and_the_log_give_the_state_of_the_release(
+    facts: Facts, tmp_path: Path
+) -> None:
+    with open_stopped(tmp_path / "n1") as node:
+        assert node.machine.digest() == facts["digest"]
+        assert count_missing_values(node) == 0
+        check_state(node.machine.state)
+    storage, machine = log_tool.open_data(str(tmp_path / "n1"), CLUSTER), Machine()
+    try:
+        assert storage.boot.snapshot is not None
+        log_tool.results(machine, storage.boot.entries)
+    finally:
+        storage.close()
+    assert machine.digest() == facts["digest"]
+
+
+async def check_stored_data(client: Client, facts: Facts) -> None:
+    assert await client.blobs.get("manual") == IN_A_BLOB.encode()
+    assert await client.kv.compare_and_set("kept", facts["key_revision"], b"2")
+    for name in ("ready", "completed", "cancelled"):
+        assert (await client.tasks.submit(name, b"in", idempotency_key="k")).task_id == facts[name]
+        assert (await client.tasks.get(facts[name])).state is TaskState[name.upper()]
+    assert (await client.tasks.get(facts["completed"])).result == b"out"
+    (again,) = await client.tasks.submit_many([translate.spec("abc")])
+    assert (await client.tasks.get(again.task_id)).cached_from == facts["cached"]
+    assert (await client.topics.publish("orders", 0, message_id="m0")).offset == 1
+
+
+async def check_holders_continue(client: Client, facts: Facts) -> None:
+    lock = await client.locks.get("report")
+    assert lock is not None
+    assert lock.fencing_token == facts["lock_token"]
+    assert await client.semaphores.acquire("pool", 1) is None
+    assert await client.leases.keep_alive(facts["lease"])
+    assert await client.kv.get("leased") is not None
+    await client.tasks.submit("limited", limits={"api": 1})
+    assert not await client.tasks.claim(["limited"])
+    await client.tasks.complete(TaskHandle(facts["claimed"], facts["task_token"]), b"out")
+    assert await client.tasks.claim(["limited"])
+    assert (await client.history.get(facts["completed"])).result == b"out"
+
+
+async def check_holders_are_replaced(client: Client, facts: Facts) -> None:
+    """A restore ends all sessions and leases."""
+    lock = await client.locks.acquire("report")
+    assert lock is not None
+    assert lock.fencing_token > facts["lock_token"]
+    assert await client.semaphores.acquire("pool", 1)
+    assert await client.kv.get("leased") is None
+    (task,) = await client.tasks.claim(["claimed"], wait_ms=60_000)
+    await client.tasks.complete(task, b"out")
+
+
+async def finish_plain_work(client: Client, facts: Facts) -> None:
+    await client.tasks.retry(facts["cancelled"])
+    for name in ("ready", "scheduled", "cancelled"):
+        (task,) = await client.tasks.claim([name], wait_ms=60_000)
+        assert (task.task_id, task.payload) == (facts[name], b"in")
+        await client.tasks.complete(task, b"out")
+    assert await client.topics.redrive("orders", "billing") == 1
+    delivered: list[int] = []
+    while len(delivered) < 3:
+        (delivery,) = await client.topics.fetch("orders", "billing", wait_ms=60_000)
+        await client.topics.ack(delivery)
+        delivered.append(delivery.json())
+    assert sorted(delivered) == [1, 2, 3]
+
+
+async def finish_handlers(client: Client, facts: Facts) -> None:
+    await client.tasks.signal(facts["order"], "late", 2)
+    await client.tasks.retry(facts["dead"])
+    await client.boards.named("shared").set("new", "fresh")
+    await client.workflows.redrive("failed")
+    parts = [ON_DISK, "fresh"]
+    order = [len(IN_A_BLOB + "refused"), "charge", 1, 2]
+    for name, result in {"order": order, "dead": ON_DISK, "nap": "awake", "parent": parts}.items():
+        (task,) = await client.tasks.wait([facts[name]], timeout_ms=60_000)
+        assert json.loads(task.result or "null") == result, task.last_error
+    for name in ("running", "paused"):
+        ended = await client.workflows.wait(name, wait_ms=60_000)
+        assert json.loads(ended.result) == ["title", *parts]
+    assert (await client.workflows.wait("failed", wait_ms=60_000)).result == b'"nested"'
+    assert (await client.mailboxes.request("cart/ann", "jam")).json() == ["tea", "jam"]
+    assert (await client.mailboxes.request("cart/bob", "jam")).json() == ["tea", "milk", "jam"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", [LEVEL, HIGHEST_LEVEL])
+@pytest.mark.parametrize("source", ["directory", "backup"])
+async def test_the_work_of_the_release_finishes(
+    facts: Facts, tmp_path: Path, source: str, level: int
+) -> None:
+    folder, clocks = tmp_path, Clocks(facts["wall_ns"])
+    if source == "backup":
+        folder = tmp_path / "restored"
+        (file,) = (tmp_path / "backup").glob("*.backup")
+        restore_file(file, None, Target(folder / "n1", CLUSTER, "n1", True))
+    async with (
+        serving(folder, clocks.hardware) as (nodes, connect),
+        connect(facts["admin"]) as client,
+    ):
+        assert (await client.cluster.level()).level == LEVEL
+        assert await client.cluster.resume() == (source == "backup")
+        assert (await client.cluster.raise_level(level)).level == level
+        await check_stored_data(client, facts)
+        check = check_holders_are_replaced if source == "backup" else check_holders_continue
+        await check(client, facts)
+        async with connect(facts["ann"]) as ann:
+            await ann.tasks.submit("anns")
+            with pytest.raises(PermissionDeniedError):
+                await ann.tasks.claim(["anns"])
+        await client.auth.put_user("eve", ["admin"])  # the starter of a workflow cannot approve it
+        await client.workflows.resume("paused")
+        async with connect((await client.auth.create_token("eve")).text) as eve:
+            for name in ("running", "paused"):
+                await eve.workflows.decide(name, "editor", approve=True)
+        await clocks.skip(client, 2)
+        await finish_plain_work(client, facts)
+        async with working(client):
+            await finish_handlers(client, facts)
+        assert in_flight.paid == []
+        check_state(nodes.running[0].server.backend.state)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", [LEVEL, HIGHEST_LEVEL])
+async def test_schedules_and_retention_continue(facts: Facts, tmp_path: Path, level: int) -> None:
+    clocks = Clocks(facts["wall_ns"] + 3_600 * 10**9)
+
+    async def has_fired() -> bool:
+        return (await client.schedules.get("hourly")).started > 0
+
+    async with (
+        serving(tmp_path, clocks.hardware) as (_, connect),
+        connect(facts["admin"]) as client,
+    ):
+        await client.cluster.raise_level(level)
+        await until(has_fired)
+        await clocks.skip(client, 61)
+        if level == LEVEL:
+            with pytest.raises(NotFoundError):
+                await client.tasks.retry(facts["dead"])
+        else:
+            assert (await client.tasks.get(facts["dead"])).state is TaskState.DEAD
