@@ -56,7 +56,7 @@ def recorded(old: Build, folder: Path, seed: int, entries: int, *snapshots: int)
 
 @pytest.fixture(scope="module")
 def recording(old: Build, tmp_path_factory: pytest.TempPathFactory) -> Recording:
-    return recorded(old, tmp_path_factory.mktemp("recorded"), 1, 370, 231)
+    return recorded(old, tmp_path_factory.mktemp("recorded"), 1, 380, 231)
 
 
 def replayed(build: Build, *data: Path) -> list[Found]:

@@ -142,6 +142,7 @@ HARMLESS = {
     "a compiled core": evidence({"version": "0.3.0+compiled"}),
     "a member of unknown level": evidence(level=FeatureLevel(7, 8, {"n1": 8, "n2": None})),
     "a one-day certificate": evidence(expires(0.5), {"certificate_begins_unix_ms": in_days(-0.5)}),
+    "old dead tasks": evidence(queues=[queue(kept=5, evictable_tasks=4, quota_tasks=5)]),
     "a queue that drops results": evidence(queues=[queue(kept=5, quota_tasks=5, policy=DROPS)]),
 }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,6 +16,7 @@ from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.state import State
 from coord.core.tasks.extensions import Extensions
+from coord.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster
 from tests.support.core_rows import read_rows
 
@@ -98,7 +100,9 @@ def state_of(cluster: LocalCluster) -> State:
 
 
 def evictions(cluster: LocalCluster) -> dict[str, int]:
-    return dict(state_of(cluster).task_tables.extensions.evictions.items())
+    (metric,) = [one for one in CLUSTER if one.name == "coord_failed_runs_evicted_total"]
+    counts = metric.read(SimpleNamespace(state=state_of(cluster)))
+    return {reason: count for (reason,), count in counts.items() if count}
 
 
 @pytest.fixture
