@@ -17,8 +17,10 @@ from coord.client import (
     TaskState,
     WorkflowFailedError,
 )
+from coord.client.journal_types import is_discarded
 from coord.history import capture, search
 from coord.testing import LocalCluster
+from tests.support import parking
 from tests.support.history import finish, ids
 
 agent = Agent(queue="q")
@@ -387,3 +389,12 @@ async def test_access_rules_and_namespaces() -> None:
             assert await ada.history.erase(mine)
             assert (await ids(other), await other.history.erase(theirs)) == ([], False)
         assert await ids(admin) == [theirs]
+
+
+async def test_entries_that_a_rerun_has_discarded_stay_marked(cluster) -> None:
+    client = cluster.client
+    task_id = await parking.parked_run(client)
+    await client.tasks.resolve(task_id, rerun=True)
+    await client.tasks.complete(await parking.claim(client))
+    steps = (await client.history.get(task_id)).steps
+    assert [one.number for one in steps if is_discarded(one)] == [1, 3, 4]
