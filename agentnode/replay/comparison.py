@@ -41,6 +41,10 @@ class Visit:
         is_compared = self.call.kind is Kind.STEP and not self.call.named
         return function_of(self.slot.address) if is_compared else ""
 
+    def has_arguments_of(self, fact: Fact) -> bool:
+        hashed = fact.slot.address.identity.removeprefix(fact.function)
+        return self.slot.address.identity.removeprefix(self.function) == hashed
+
     def __str__(self) -> str:
         origin = self.origin
         number = f" (call {origin.order})" if origin.order > 1 and not self.commits else ""

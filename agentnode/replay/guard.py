@@ -101,7 +101,7 @@ class Guard:
 
     def must_admit(self, visit: Visit) -> bool:
         """Return whether a call needs `admit`."""
-        if self.change is not None or self._kept or self.past.kept:
+        if self.change is not None or self._added or self._kept or self.past.kept:
             return True
         is_commitment = visit.commits and visit.recorded_at == math.inf
         return is_commitment or (visit.is_new and visit.passed < math.inf)
@@ -110,6 +110,9 @@ class Guard:
         """Return when a call may run or be replayed. This may give it another slot."""
         if self.change is not None and visit.origin.scope is None:
             await self._park(visit, self.change)
+        if self._added and visit.slot.cancelled:  # what cancelled it may never happen now
+            await self._turn(visit.recorded_at - 0.5)
+            await self._check_replaced(visit, visit.recorded_at)
         if visit.call.kind is Kind.WAIT:
             return  # see `admit_waits`
         own = self.past.facts.get(visit.slot.scope)
@@ -203,7 +206,8 @@ class Guard:
 
         def counterparts() -> list[Fact]:
             facts = [one for one in self._comparison.missed(visit) if one.function == name]
-            return self._comparison.counterparts(visit, facts)
+            renamed = [one for one in facts if visit.has_arguments_of(one)]
+            return renamed if len(renamed) == 1 else self._comparison.counterparts(visit, facts)
 
         while found := counterparts():
             await self._turn(found[0].position - 0.5)  # it takes the outcome's place in the order
@@ -251,6 +255,14 @@ class Guard:
     async def check_race(self, origin: Origin) -> None:
         """Park the run if a race or timeout ends differently because a new step has kept its branch
         from a recorded one. Recording the new end would spoil the journal for a rollback."""
+        self.change = self.change or self._overtaken()
+        if self.change is not None:
+            await self._run.park(origin)
+
+    def _overtaken(self) -> Change | None:
+        """Return a change whose call has not ended."""
+        for visit in self._trying:
+            return parking.changed_call(visit, visit.rivals[0], visit.rivals, "has other arguments")
         comparison = self._comparison
         for visit, until in self._held.items():
             overdue = [
@@ -258,15 +270,14 @@ class Guard:
                 for fact in comparison.missed(visit, max(until, self._run.replayed_to))
                 if _may_replace(visit, fact) and comparison.is_own(fact, visit)
             ]
-            is_edit = overdue and (
-                overdue[0].function != visit.function
-                or not comparison.is_same_code(overdue[0], visit)
-            )
-            if is_edit and self._run.branches.is_unique(visit.origin.branch):
-                self.change = self.change or parking.replaced_steps([visit], overdue)
-                break
-        if self.change is not None:
-            await self._run.park(origin)
+            if not overdue or not self._run.branches.is_unique(visit.origin.branch):
+                continue
+            rivals = [fact for fact in overdue if fact.function == visit.function]
+            if likely := comparison.counterparts(visit, rivals):
+                return parking.changed_call(visit, rivals[0], likely, "has other arguments")
+            if not rivals:
+                return parking.replaced_steps([visit], overdue)
+        return None
 
     # ---- commitments
 
@@ -295,8 +306,8 @@ class Guard:
             return True
         # The exception that is being handled may still end the attempt.
         is_handled = not commitment.origin.cleanup or commitment.call.kind is Kind.WAIT
-        is_near = visit.origin.branch == commitment.origin.branch
-        return is_handled and (is_near or self._run.branches.is_sequential)
+        is_apart = self._run.branches.is_unrelated(commitment.origin.branch, visit.origin.branch)
+        return is_handled and not is_apart
 
     async def _check_replaced(self, visit: Visit, before: float) -> None:
         """Park the run if a new step has run, and one before this position was skipped."""
@@ -315,11 +326,9 @@ class Guard:
 
     async def finish(self, has_result: bool) -> str:
         """Return why the run is parked, or "". A result is a commitment too."""
-        if self.change is None and has_result and (found := _skipped_by(self._added, math.inf)):
-            self.change = parking.replaced_steps(self._added, found)
-        if self.change is None and has_result and (visit := next(iter(self._trying), None)):
-            rivals = visit.rivals
-            self.change = parking.changed_call(visit, rivals[0], rivals, "has other arguments")
+        if self.change is None and has_result:
+            found = _skipped_by(self._added, math.inf)
+            self.change = parking.replaced_steps(self._added, found) if found else self._overtaken()
         if self.change is None:
             return ""
         run = self._run

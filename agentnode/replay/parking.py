@@ -44,13 +44,12 @@ def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: s
 
 
 def replaced_steps(added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
-    """Describe new steps that ran while recorded ones did not. Functions with the same body are
+    """Describe new steps that ran while recorded ones did not. Calls with equal arguments are
     paired first, and the others in order."""
     left, pairs = list(skipped), dict[Visit, Fact]()
-    for by_body in True, False:
+    for by_arguments in True, False:
         for visit in added:
-            body = visit.slot.address.hints.function
-            fits = [one for one in left if not by_body or one.slot.address.hints.function == body]
+            fits = [one for one in left if not by_arguments or visit.has_arguments_of(one)]
             if fits and visit not in pairs:
                 pairs[visit] = fits[0]
                 left.remove(fits[0])
@@ -102,7 +101,11 @@ def _rerun(start: int, past: Past, history: History) -> dict[str, Any]:
             signals.update(address.identity.split("|"))
     repeated -= passed.keys()
     return {
-        "drop": [entry.number for entry, call, _, _ in about if call in repeated],
+        "drop": [
+            entry.number
+            for entry, call, _, note in about
+            if call in repeated or (note is Note.CANCELLED and entry.number >= start)
+        ],
         "signals": sorted(name for name in signals if name and not name.startswith("$")),
         "passes": list(passed.values()),
         "passed": list(passed),
@@ -112,10 +115,8 @@ def _rerun(start: int, past: Past, history: History) -> dict[str, Any]:
 def _is_decision(entry: JournalEntry, address: Address | None) -> bool:
     """Return whether an entry is part of an approval, or of a wait that is not for a message."""
     if entry.state in WAITS:
-        is_sleep = address is not None and address.identity == "sleep"
-        return not (entry.detail or is_sleep)
+        return not entry.detail
     if address is None or entry.state is not JournalState.STEP:
         return False
-    if address.kind is Kind.WAIT:
-        return address.identity != "sleep"
-    return not address.named and address.identity.startswith(APPROVAL)
+    is_approval = not address.named and address.identity.startswith(APPROVAL)
+    return is_approval or address.kind is Kind.WAIT

@@ -201,6 +201,8 @@ def call_of(entry: JournalEntry) -> tuple[str, Address | None, Note]:
 
 def is_commitment(entry: JournalEntry, address: Address | None, note: Note) -> bool:
     """Return whether an entry records a commitment. Only commands have a detail."""
+    if entry.state in (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN):
+        return False
     if entry.detail or entry.state in (*EFFECTS, JournalState.WAITED) or note is Note.PENDING:
         return True
     if address is None or address.named:

@@ -150,7 +150,7 @@ class EditTrial:
             await cluster.advance(150)
             state = await tasks.get(task.task_id)
             assert ending == "rolled back" or state.state.name == "COMPLETED", (
-                f"{ending}: {state.parked or state.last_error}: {about}"
+                f"{ending}: {state.parked or state.last_error.splitlines()[:1]}: {about}"
             )
         async with cluster.work(old):
             await task.result(timeout_ms=150_000)
