@@ -9,7 +9,7 @@ from typing import NoReturn
 from agentnode.errors import ReplayError
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.calls import Kind
-from agentnode.replay.parking import Change
+from agentnode.replay.changes.parking import Change
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:

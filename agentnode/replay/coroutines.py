@@ -24,7 +24,7 @@ from agentnode.errors import (
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.comparison import Visit
+from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.journal import Written, is_without_journal

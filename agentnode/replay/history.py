@@ -78,7 +78,7 @@ class History:
         self.failures: dict[str, Slot] = {}  # those that count, by the key of their entry
         self.restart: JournalEntry | None = None  # it holds the input from `ctx.restart`
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
-        self.notes: list[JournalEntry] = []  # about changed code: see `agentnode.replay.past`
+        self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
         self.patches: dict[str, bool] = {}
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed

@@ -39,9 +39,10 @@ from agentnode.errors import (
 from agentnode.replay import failures, timeouts
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind, has_changed_arguments, name_of
-from agentnode.replay.comparison import Visit
+from agentnode.replay.changes.comparison import Visit
+from agentnode.replay.changes.guard import Guard
+from agentnode.replay.changes.past import CHILD
 from agentnode.replay.effects import Effects
-from agentnode.replay.guard import Guard
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
@@ -50,7 +51,6 @@ from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
-from agentnode.replay.past import CHILD
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.unawaited import ThreadCalls

@@ -12,7 +12,7 @@ from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import SideEffectNotDoneError, TaskCancelledError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.comparison import Visit
+from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.run import Run, Send

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from agentnode.replay.comparison import Comparison
+from agentnode.replay.changes.comparison import Comparison
 from tests.support.edit_trials import run_edited
 from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench

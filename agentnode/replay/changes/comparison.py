@@ -10,10 +10,10 @@ from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
 from agentnode.replay.calls import Call, Kind
+from agentnode.replay.changes.past import Fact, Past, function_of
 from agentnode.replay.hints import outermost_code, stable_part
 from agentnode.replay.history import History
 from agentnode.replay.marks import scope_mark
-from agentnode.replay.past import Fact, Past, function_of
 from agentnode.replay.slots import Slot
 
 

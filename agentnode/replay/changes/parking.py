@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.calls import Kind
-from agentnode.replay.comparison import Visit
+from agentnode.replay.changes.comparison import Visit
+from agentnode.replay.changes.past import APPROVAL, WAITS, Fact, Past, call_of, is_commitment
 from agentnode.replay.history import History
-from agentnode.replay.past import APPROVAL, WAITS, Fact, Past, call_of, is_commitment
 from agentnode.replay.slots import Address, Note
 
 # The calls that follow up on a child, a request or a message, none of which a rerun undoes.

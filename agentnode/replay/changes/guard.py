@@ -1,6 +1,6 @@
 """The guard that parks a run whose replay leaves its recorded past.
 
-Up to the horizon (`agentnode.replay.past`), it looks for two changes:
+Up to the horizon (`agentnode.replay.changes.past`), it looks for two changes:
 
 - A new call of a function whose recorded outcome no call has taken: its arguments have changed.
 - A new step, and a skipped one before a commitment: the one may have replaced the other.
@@ -22,16 +22,16 @@ from typing import Any, Final, Protocol
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
-from agentnode.replay import parking
-from agentnode.replay.blocking import busy_branches, is_sleeping
 from agentnode.replay.branches import THREAD, Branches, Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.comparison import Comparison, Visit
+from agentnode.replay.changes import parking
+from agentnode.replay.changes.blocking import busy_branches, is_sleeping
+from agentnode.replay.changes.comparison import Comparison, Visit
+from agentnode.replay.changes.parking import Change
+from agentnode.replay.changes.past import APPROVAL, CHILD, Fact, Past
 from agentnode.replay.history import PATH_KEY, History
 from agentnode.replay.journal import Journal
 from agentnode.replay.order import Order, Turn
-from agentnode.replay.parking import Change
-from agentnode.replay.past import APPROVAL, CHILD, Fact, Past
 from agentnode.replay.slots import Slot
 from coord import clock
 from coord.client.journal_types import PARKED_KEY
