@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import grpc
 from google.protobuf.message_factory import GetMessageClass
 
+from coord.client.journal_types import CHANGED_REASON, PARKED_KEY
 from coord.core.journal.state import EntryState
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, method_of, secured_node
@@ -81,6 +82,7 @@ class Known:
     term: int
     post_token: int = 0  # of the election "post"
     campaign: Fields | None = None  # the leader key of etcd's election "key"
+    parked: str = ""
 
     def with_tokens_off_by(self, step: int) -> Known:
         return replace(
@@ -137,7 +139,14 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         if node.node.server.state_machine.state.level >= 8:
             await ask(admin, "Mailboxes/Send", mailbox="m", value=SECRET)
             await ask(admin, "Mailboxes/Receive", mailbox="m", call={**held, "key": "got"})
+        parked = held
         if node.node.server.state_machine.state.level >= 9:
+            await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}])
+            parked = await claim("q")
+            note = {**parked, "key": PARKED_KEY, "state": EntryState.STEP}
+            await ask(admin, "Journal/Write", items=[note])
+            release = {**parked, "reason": CHANGED_REASON, "rejected_by": "code"}
+            await ask(admin, "Tasks/Release", items=[release])
             request = {"name": "n", "content": SECRET, "summary": SECRET.decode()}
             await ask(admin, "Waits/RequestApproval", call={**held, "key": "a"}, **request)
         await ask(admin, "Scheduling/TakeLimit", **held, name="money", use=1, cost=1)
@@ -169,10 +178,8 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
             await ask(admin, "Scheduling/SetWorker", session, slots=9, types=["t"], version="1")
         term = node.node.server.leadership.term
         tokens = (held["fencing_token"], dead["task_id"], *flow.values(), lock.fencing_token)
-        yield (
-            node,
-            Known(session, held["task_id"], *tokens, api_token, digest, term, post_token, campaign),
-        )
+        others = (api_token, digest, term, post_token, campaign, parked["task_id"])
+        yield node, Known(session, held["task_id"], *tokens, *others)
 
 
 def holder_cases(k: Known) -> list[tuple[str, Fields]]:
@@ -269,7 +276,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
             },
         ),
         ("Journal/Fork", {**task, "after": 1}),
-        ("Journal/Resolve", {**task, "note": 1}),
+        ("Journal/Resolve", {"task_id": k.parked, "note": 1}),
         ("Output/Read", task),
         ("Journal/Read", {**task, "fencing_token": k.token}),
         ("Waits/DecideApproval", {**task, "name": "n", "approve": True}),
