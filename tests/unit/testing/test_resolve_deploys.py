@@ -79,7 +79,8 @@ async def test_a_running_worker_with_the_old_configuration_continues(level, monk
 
 
 @pytest.mark.parametrize(
-    ("count", "workers"), [(5, 10), pytest.param(1_000, 20, marks=pytest.mark.long)]
+    ("count", "workers"),
+    [(5, 10), pytest.param(1_000, 20, marks=[pytest.mark.long, pytest.mark.timeout(900)])],
 )
 async def test_a_fleet_comes_to_rest_and_one_command_resolves_all(count, workers):
     new = release("new")
