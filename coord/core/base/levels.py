@@ -55,6 +55,13 @@ new level. The level never goes down.
               the byte limit of a journal counts references, and another limit its plain size;
               shared locks, semaphores, elections, groups, barriers and fenced transactions;
               the release of another user's lock is audited
+    level 9   approvals of tasks, whose signals are reserved and whose roles a fork needs;
+              a run whose replay differs is kept from each worker that has tried it, has no start
+              timeout, and can be resolved by an operator;
+              mailbox agents keep their state and leave dead letters; requests fail with their
+              receivers, and can have a message ID;
+              a submit can acknowledge deliveries;
+              dead tasks and failed workflows are kept until a quota evicts them, or for 14 days
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.

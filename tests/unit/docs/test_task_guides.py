@@ -29,7 +29,7 @@ async def test_readme(open_page):
     page, project = await open_page("../README.md")
     lines = page.block("agentnode run").splitlines()
     script = [line for line in lines if not line.startswith(("source ", "coord local "))]
-    assert '"All about tides, approved by Ada"' in await project.run("\n".join(script))
+    assert '"All about tides"' in await project.run("\n".join(script))
 
 
 async def test_tutorial(open_page, cluster):

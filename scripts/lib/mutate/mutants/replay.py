@@ -49,8 +49,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "nested-steps-share-their-count",
         "agentnode/replay/slots.py",
-        "address.identity if address.named else address.label",
-        "address.identity",
+        "self.identity if self.named else self.label",
+        "self.identity",
         _IDENTITY,
     ),
     mutant(
