@@ -13,6 +13,7 @@ from packaging.version import Version
 from tests.architecture.test_import_arrows import ROOT, imports, module_name, modules_in
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+NEWER_STDLIB = {"annotationlib"}  # from Python 3.14
 DECLARED = {one.name: one for one in map(Requirement, PROJECT["dependencies"])}
 SHIPPED = ("coord", "agentnode", "chaos")
 # Distributions whose name is not that of the imported package.
@@ -66,7 +67,7 @@ def test_the_dependencies_are_what_is_imported() -> None:
         distribution_of(name)
         for path in modules_in(*SHIPPED)
         for name in imports(path)
-        if name.split(".")[0] not in {*sys.stdlib_module_names, *SHIPPED}
+        if name.split(".")[0] not in {*sys.stdlib_module_names, *NEWER_STDLIB, *SHIPPED}
         and not may_import(module_name(path), distribution_of(name))
     }
     assert imported == set(DECLARED)

@@ -20,7 +20,7 @@ from agentnode.replay.slots import Address, Note
 _FOLLOW_UP: Final = re.compile(
     r"(step|wait) (child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+$|\$(reply|mailbox):)"
 )
-_NO_RERUN: Final = dict.fromkeys(("drop", "signals", "passes", "passed"), list[int]())
+_NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": [], "passed": []}
 
 
 class Change(NamedTuple):

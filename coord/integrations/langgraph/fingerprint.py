@@ -128,7 +128,7 @@ def _codes_in(code: CodeType) -> Iterator[CodeType]:
 
 def _globals_of(code: CodeType, function: FunctionType) -> Iterator[Any]:
     """Yield the constants and callables that code loads from modules, once for each place."""
-    value = None
+    value: object = None
     for name, is_global in _loads_in(code):
         module = vars(value) if type(value) is ModuleType else {}
         value = (function.__globals__ if is_global else module).get(name)

@@ -34,9 +34,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "old-answer-approves-a-later-call",
-        "coord/integrations/pydantic_ai/waits.py",
+        "coord/integrations/pydantic_ai/decisions.py",
         "answer-{digest(key)}",
-        "answer-{digest(name)}",
+        "answer-{digest('')}",
         f"{_PYDANTIC_AI}::test_a_repeated_answer_does_not_approve_the_next_call",
     ),
 )
