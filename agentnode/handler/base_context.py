@@ -26,6 +26,7 @@ from agentnode.base.spending import knows_its_step
 from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
+from agentnode.handler.messages import note_key_read
 from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
@@ -104,6 +105,7 @@ class BaseContext:
                 " inside the function that you pass to ctx.step or ctx.once, and pass it to any"
                 " thread that the function starts"
             )
+        note_key_read(self._run, step.slot)
         return self._run.keys.key_of(step.slot, step.timeline)
 
     @property

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
+from typing import Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import ReplayError, TaskCancelledError
@@ -28,6 +29,11 @@ from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.topics import Topics
 from coord.pb import topic_pb2 as pb
+
+# What one turn records at most. The cluster does not count it toward the journal's usual limits.
+_MAX_ENTRIES: Final = 19_000
+_MAX_BYTES: Final = 512 * 2**20
+_STOPPED: Final = f"later fetches are not recorded{HINT_MARK}fetch;"
 
 
 def topics_of(run: Run, topics: Topics) -> Topics:
@@ -54,6 +60,8 @@ class _ReplayedDeliveries(Deliveries):
         vars(self).update(vars(shared))
         self._run = run
         self._progress: dict[Source, _Progress] = defaultdict(_Progress)
+        self._entries = self._bytes = 0  # that were replayed or written
+        self._has_stopped = False
 
     async def fetch(
         self,
@@ -80,7 +88,8 @@ class _ReplayedDeliveries(Deliveries):
             found = [one for one in found if one.offset not in progress.owed]
             if found or not finished:
                 break
-        self._remember(progress, found)
+        if not self._has_stopped:
+            self._remember(progress, found)
         return found
 
     async def report(
@@ -106,6 +115,7 @@ class _ReplayedDeliveries(Deliveries):
         made again, because a retry could otherwise never succeed."""
         while (entry := self._next_entry(source, progress)) is not None:
             progress.entries += 1
+            self._count(entry.outcome)
             if found := _decode(entry.outcome)[1]:
                 progress.replayed.update((one.offset, one.token) for one in found)
                 return found
@@ -114,7 +124,26 @@ class _ReplayedDeliveries(Deliveries):
                 progress.replaces = True
             elif following is None or not _decode(following.outcome)[0]:
                 return []
+        self._check_stop()
         return None
+
+    def _count(self, outcome: bytes) -> None:
+        self._entries, self._bytes = self._entries + 1, self._bytes + len(outcome)
+
+    def _check_stop(self) -> None:
+        """Refuse to apply outcomes that followed unrecorded fetches to other messages."""
+        history = self._run.history
+        stop = history.outcomes.get((Kind.STEP, _STOPPED))
+        if stop is None or self._has_stopped:
+            return
+        if history.last_success > stop.position:
+            self._run.break_with(
+                ReplayError(
+                    "the handler cannot resume, because it fetched more messages than a task can"
+                    " record: call ctx.restart regularly, or use @agent.subscribe"
+                )
+            )
+        self._has_stopped = True
 
     def _next_entry(self, source: Source, progress: _Progress) -> JournalEntry | None:
         recorded = self._run.history.outcomes.get((Kind.STEP, _key(source, progress.entries + 1)))
@@ -154,7 +183,11 @@ class _ReplayedDeliveries(Deliveries):
                 progress.entries, progress.replaces = progress.entries + 1, False
                 key = _key(source, progress.entries)
                 items.append(JournalWrite(JournalState.STEP, key, outcome))
+                self._count(outcome)
             progress.unrecorded, progress.unsettled = [], set()
+        if self._entries > _MAX_ENTRIES or self._bytes > _MAX_BYTES:
+            self._has_stopped = True
+            return [JournalWrite(JournalState.STEP, _STOPPED, b"null")]
         return items
 
 

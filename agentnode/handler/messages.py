@@ -10,6 +10,7 @@ import asyncio
 import hashlib
 import inspect
 import json
+import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -41,10 +42,11 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commands import command_of, perform, perform_blocking
 from agentnode.replay.events import WaitOptions
+from agentnode.replay.history import KEY_READ
 from agentnode.replay.run import Run, Send
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.threads import OnLoop
-from coord.client import Published
+from coord.client import Published, TaskFailedError
 from coord.client.journal_types import UNOBSERVED_KEY, JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import (
@@ -62,6 +64,8 @@ T = TypeVar("T")
 
 REQUEST_TIMEOUT_MS: Final = 30_000
 _MESSAGES_LEVEL: Final = 8
+_DEAD_LETTERS_LEVEL: Final = 9
+_MAX_ERROR_CHARS: Final = 250
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +182,15 @@ class Messages:
                 raise request_failure(mailbox, json.loads(entry.outcome))
             return _value_of(entry.outcome, returns, f"the reply of mailbox {mailbox!r}")
 
-        return await self._wait((signal, failed), {"key": signal, "timeout_ms": within_ms}, read)
+        try:
+            return await self._wait(
+                (signal, failed), {"key": signal, "timeout_ms": within_ms}, read
+            )
+        except TaskFailedError:
+            looking = signals.has_arrived(self._run, self._origin, signal)
+            if not (await looking if self._on_loop is None else self._on_loop(looking)):
+                raise
+        return await self._wait((signal,), {"key": f"{signal}:late", "timeout_ms": within_ms}, read)
 
     async def reply(self, message: Message[Any], value: Any) -> bool:
         """See `TaskContext.reply`."""
@@ -226,9 +238,17 @@ class Messages:
     async def _wait(
         self, names: Sequence[str], options: WaitOptions, read: Callable[[JournalEntry], T]
     ) -> T:
-        waiting = signals.next_outcome(self._run, self._origin, names, options, read)
+        waiting = signals.next_outcome(self._run, self._origin, names, options, read, self._skip)
         found: T = await waiting if self._on_loop is None else self._on_loop(waiting)
         return found
+
+    async def _skip(self, entry: JournalEntry, why: str) -> None:
+        """Keep an invalid message that a retried agent passes over, as a dead letter."""
+        run, is_own = self._run, entry.signal == MAILBOX_SIGNAL + self._own
+        if is_own and run.held.claim.feature_level >= _DEAD_LETTERS_LEVEL:
+            waits = (one for one in run.history.slots.values() if one.address.kind is Kind.WAIT)
+            slot = next(one for one in waits if one.key == entry.stored_key)
+            await _give_back(run, slot, entry, why[:_MAX_ERROR_CHARS])
 
     def _message_in(self, mailbox: str, returns: Any, entry: JournalEntry) -> Message[Any]:
         if entry.state is JournalState.TIMED_OUT:
@@ -266,6 +286,20 @@ def _value_of(data: bytes, returns: Any, what: str) -> Any:
         raise InvalidMessageError(
             f"{what} does not match the type that the handler expects: {text_of(error)}"
         ) from None
+
+
+def note_key_read(run: Run, slot: Slot) -> None:
+    """Record that a step of an agent has read its idempotency key. Another instance would get
+    another key, so the cluster must treat the step as an effect if the turn fails."""
+    is_agent = MAILBOX_LABEL in run.held.claim.labels
+    if run.keys.is_noted or not is_agent or slot.address.kind is not Kind.STEP:
+        return
+    run.keys.is_noted = True
+    item = JournalWrite(JournalState.STEP, KEY_READ, b"null")
+    if threading.get_ident() == run.services.loop_thread:
+        run.journal.submit([item], lambda _: None)  # the step's own write reports a failure
+    else:
+        asyncio.run_coroutine_threadsafe(run.journal.write(item), run.services.loop).result()
 
 
 def watched(run: Run, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
@@ -353,7 +387,7 @@ def _unobserved(run: Run, *, only_new: bool) -> Sequence[tuple[Slot, JournalEntr
     return sorted(found.values(), key=lambda one: one[1].number)
 
 
-async def _give_back(run: Run, slot: Slot, entry: JournalEntry) -> None:
+async def _give_back(run: Run, slot: Slot, entry: JournalEntry, error: str = "") -> None:
     calls, mailbox = MessageCalls(run.services.client()), entry.signal.removeprefix(MAILBOX_SIGNAL)
-    send = partial(calls.give_back, mailbox=mailbox, received_as=entry.stored_key)
+    send = partial(calls.give_back, mailbox=mailbox, received_as=entry.stored_key, error=error)
     await run.send(slot.address.key(Note.RETURNED, entry.number), send)

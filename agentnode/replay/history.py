@@ -21,6 +21,7 @@ from coord.client.journal_types import (
 )
 
 PATH_KEY: Final = f"path{HINT_MARK}path;"
+KEY_READ: Final = f"idempotency key read{HINT_MARK}keyed;"
 PATCH_HINT: Final = "patched;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
@@ -120,7 +121,7 @@ class History:
             self.patches[entry.key] = json.loads(entry.outcome)
         elif key.startswith(_DROP):
             self._drop(entry.number, **json.loads(entry.outcome))
-        elif state in _OUTCOMES and not key.startswith(UNOBSERVED_KEY):
+        elif state in _OUTCOMES and not key.startswith((UNOBSERVED_KEY, KEY_READ)):
             address, note = address_in(key) or (None, Note.NONE)
             if address is not None and note:
                 self._note(self.slot(address), note, entry)

@@ -30,6 +30,7 @@ class IdempotencyKeys:
         self._claim = claim
         self._history = history
         self.timeline = 0
+        self.is_noted = False  # that a step has read one
 
     def received(self, offset: int) -> None:
         """Note that the handler has observed a message."""
@@ -50,7 +51,7 @@ class IdempotencyKeys:
 
     @cached_property
     def _task(self) -> str:
-        """Task IDs repeat between clusters, so the time of submission is included."""
+        """Task IDs and cluster names can both repeat, so the time of submission is included."""
         claim = self._claim
         if claim.task_id == "local":  # a direct call has only one attempt
             return str(uuid.uuid4())
@@ -58,4 +59,4 @@ class IdempotencyKeys:
             raise RuntimeError(
                 "ctx.idempotency_key needs coord 0.4 or later on every node: upgrade the cluster"
             )
-        return f"{claim.task_id}@{claim.submitted_unix_ms}"
+        return f"{claim.task_id}@{claim.submitted_unix_ms}/{claim.cluster_id}"

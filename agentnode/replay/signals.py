@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
 from agentnode.base.ports import JournalEntry
@@ -42,23 +43,44 @@ async def next_outcome(
     signals: Sequence[str],
     options: WaitOptions,
     read: Callable[[JournalEntry], _T],
+    on_skip: Callable[[JournalEntry, str], Awaitable[None]] | None = None,
 ) -> _T:
     """Return what `read` makes of the end of a wait. A value of the wrong type raises
-    PermanentError. If that ends the task and an operator retries it, it waits for another one."""
+    PermanentError. If that ends the task and an operator retries it, it waits for another one,
+    after calling `on_skip` with the entry and the error."""
     key = options.get("key")
     while True:
         entry = await DurableCall(run, wait_of(signals, key), origin).wait(signals, options)
         key = f"{entry.key}:again"
+        refusal_of = partial(Call, Kind.STEP, f"{entry.key}:refused", True, Any, internal=True)
         if entry.stored_key in run.history.returned:
+            if (Kind.STEP, f"{entry.key}:refused") in run.history.outcomes:
+                await DurableCall(run, refusal_of(_refuse, [None]), origin).step()
             continue
         run.observed.add(entry.stored_key)
         try:
             return read(entry)
         except PermanentError as error:
-            refusal = Call(
-                Kind.STEP, f"{entry.key}:refused", True, Any, _refuse, [error], internal=True
-            )
-        await DurableCall(run, refusal, origin).step()
+            refusal = refusal_of(_refuse, [error])
+        why = await DurableCall(run, refusal, origin).step()
+        if on_skip is not None:
+            await on_skip(entry, why)
+
+
+async def has_arrived(run: Run, origin: Origin, signal: str) -> bool:
+    """Return whether a signal is waiting. False is recorded as the failure of a step, so it holds
+    until it has ended an attempt."""
+
+    async def look() -> None:
+        if not run.history.signals.get(signal):
+            raise LookupError(f"{signal} has not arrived")
+
+    call = Call(Kind.STEP, f"{signal}:arrived", True, Any, look, [], internal=True)
+    try:
+        await DurableCall(run, call, origin).step()
+    except LookupError:
+        return False
+    return True
 
 
 def _refuse(error: PermanentError) -> str:

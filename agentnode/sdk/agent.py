@@ -18,7 +18,7 @@ from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
 from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
 from agentnode.sdk.signature import TaskSignature
-from agentnode.sdk.subscriptions import check_subscription
+from agentnode.sdk.subscriptions import check_subscription, default_name
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
 from coord.client import Client, Credentials
 from coord.client.mailboxes.types import check_mailbox
@@ -190,16 +190,17 @@ class Agent:
         becomes a dead letter. Messages with the same key run one at a time and in order, unless
         `ordered` is false.
 
-        `subscription` names the position in the topic, and defaults to the task's name. A new
-        subscription starts at the oldest retained message, or with `from_end` at the next one. The
-        other options are those of `task`.
+        `subscription` names the position in the topic, and defaults to the task's name, followed by
+        `@QUEUE` outside the default queue. A new subscription starts at the oldest retained
+        message, or with `from_end` at the next one. The other options are those of `task`.
         """
         check_subscription(topic, subscription, ordered, options)
         aliases = checked_aliases(aliases)
+        queue = options.get("queue") or self._queue
         if aliases and not subscription:
             raise TypeError(
                 "a renamed subscriber would process the topic's messages again: keep its position"
-                f" with subscription={aliases[0]!r}"
+                f" with subscription={default_name(aliases[0], queue)!r}"
             )
         task = self.task(
             name=name,
@@ -212,7 +213,7 @@ class Agent:
 
         def add(function: Callable[..., Any]) -> Any:
             declared = task(function)
-            names = topic, subscription or declared.name
+            names = topic, subscription or default_name(declared.name, queue)
             if names in self.registry.subscribers:
                 raise ValueError(f"two tasks use subscription {names[1]!r} of topic {topic!r}")
             subscriber = declared.as_subscriber(*names, ordered=ordered, from_end=from_end)

@@ -47,6 +47,10 @@ async def serve_subscribers(client: Client, subscribers: Sequence[Subscriber]) -
             group.create_task(_Loop(client, one).run())
 
 
+class _AmbiguousError(Exception):
+    """A subscriber has either moved to another queue, or belongs to another application."""
+
+
 class _Loop:
     def __init__(self, client: Client, subscriber: Subscriber) -> None:
         self._client = client
@@ -71,6 +75,10 @@ class _Loop:
                 if not is_worth_repeating(error) and error.reason != reported:
                     reported = error.reason
                     self._log.warning("cannot start tasks for messages", error=str(error))
+            except _AmbiguousError as error:
+                if str(error) != reported:
+                    reported = str(error)
+                    self._log.error("cannot start tasks for messages", error=reported)
             except Exception:
                 self._log.exception("cannot start tasks for messages")
             await asyncio.sleep(pause_s)
@@ -85,6 +93,14 @@ class _Loop:
             exists = any(one.name == name for one in found.subscriptions)
             if found.topic_id == self._topic_id and not exists:
                 return
+            for other in () if exists or self._topic_id else found.subscriptions:
+                if other.name.partition("@")[0] == name.partition("@")[0]:
+                    raise _AmbiguousError(
+                        f"subscription {other.name!r} belongs to a function of the same name in"
+                        f" another queue. If the function has moved, pass subscription="
+                        f"{other.name!r} to @agent.subscribe. If this is another application, pass"
+                        " a new name"
+                    )
         await topics.subscribe(
             topic,
             name,

@@ -190,6 +190,7 @@ class ClaimedTask(NamedTuple):
     max_lost_leases: int = (
         0  # the task is dead at this many; 0 before its first loss, or if unknown
     )
+    cluster_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

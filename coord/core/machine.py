@@ -191,6 +191,8 @@ def _expire_due(ctx: Context, bound: Bound) -> None:
         ctx.expiries_left -= 1
         carry_out, tables = due_of[due[0]]
         carry_out(ctx, tables, due[1])
+        if ctx.scans_left <= 0:
+            ctx.expiries_left = 0
     while ctx.expiries_left and (due := ctx.wall_timers.pop_due(ctx.wall_ms)) is not None:
         ctx.expiries_left -= 1
         carry_out, tables = due_of[due[0]]

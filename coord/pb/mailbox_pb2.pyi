@@ -90,16 +90,18 @@ class ReceiveMessageResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
 
 class ReturnMessageRequest(_message.Message):
-    __slots__ = ("header", "mailbox", "received_as", "call")
+    __slots__ = ("header", "mailbox", "received_as", "call", "error")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     MAILBOX_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_AS_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     mailbox: str
     received_as: str
     call: _journal_pb2.JournalCall
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., mailbox: _Optional[str] = ..., received_as: _Optional[str] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ...) -> None: ...
+    error: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., mailbox: _Optional[str] = ..., received_as: _Optional[str] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., error: _Optional[str] = ...) -> None: ...
 
 class ReturnMessageResponse(_message.Message):
     __slots__ = ("header", "recorded")

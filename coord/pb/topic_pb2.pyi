@@ -431,20 +431,22 @@ class ListDeadLettersResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., dead_letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class RedriveMessagesRequest(_message.Message):
-    __slots__ = ("header", "topic", "subscription", "offsets", "after_offset", "discard")
+    __slots__ = ("header", "topic", "subscription", "offsets", "after_offset", "discard", "repeat_effects")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     AFTER_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISCARD_FIELD_NUMBER: _ClassVar[int]
+    REPEAT_EFFECTS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     topic: str
     subscription: str
     offsets: _containers.RepeatedScalarFieldContainer[int]
     after_offset: int
     discard: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., after_offset: _Optional[int] = ..., discard: bool = ...) -> None: ...
+    repeat_effects: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., after_offset: _Optional[int] = ..., discard: bool = ..., repeat_effects: bool = ...) -> None: ...
 
 class RedriveMessagesResponse(_message.Message):
     __slots__ = ("header", "affected", "next_after_offset")

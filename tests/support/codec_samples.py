@@ -1179,6 +1179,27 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         RedriveMessages("t", "s", after_offset=3),
     ),
     (
+        K.REDRIVE_MESSAGES,
+        topic_pb2.RedriveMessagesRequest(
+            header=HEADER, topic="t", subscription="s", repeat_effects=True
+        ),
+        RedriveMessages("t", "s", repeat_effects=True),
+    ),
+    (
+        K.RETURN_MESSAGE,
+        mailbox_pb2.ReturnMessageRequest(
+            header=HEADER, mailbox="m", received_as="r", call=_MAIL_CALL._asdict(), error="e"
+        ),
+        ReturnMessage("m", "r", _MAIL_CALL, "e"),
+    ),
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(
+            header=HEADER, tasks=[task_pb2.TaskSpec(queue="q")], acks=_MAIL_COMMIT["acks"]
+        ),
+        SubmitTasks([TaskSpec("q", b"")], acks=(CommittedAck("t", "s", 1, 2),)),
+    ),
+    (
         K.SUBSCRIBE,
         topic_pb2.SubscribeRequest(header=HEADER, topic="t", subscription="s", from_end=True),
         Subscribe("t", "s", from_end=True),

@@ -205,12 +205,22 @@ async def dead_letters(
 
 @remote(app, "redrive")
 async def redrive(
-    cli: Remote, name: Name, offsets: topic.Offsets = None, everything: topic.Everything = False
+    cli: Remote,
+    name: Name,
+    offsets: topic.Offsets = None,
+    everything: topic.Everything = False,
+    repeat_effects: Annotated[
+        bool,
+        typer.Option("--repeat-effects", help="Redrive even if side effects would happen again."),
+    ] = False,
 ) -> None:
     """Deliver dead letters again. Exit with 1 if an --offset is not a dead letter.
 
-    The agent handles each from the start, so its steps and effects run again."""
-    await topic.redrive(cli, TOPIC_PREFIX + name, SUBSCRIPTION, offsets, everything)
+    The agent handles each from the start, so its steps run again."""
+    chosen = topic.chosen_offsets(offsets, everything)
+    async with cli.client() as client:
+        count = await client.mailboxes.redrive(name, chosen, repeat_effects=repeat_effects)
+    topic.report_dead_letters(cli, "redriven", count, chosen)
 
 
 @remote(app, "discard")

@@ -386,10 +386,10 @@ async def redrive(
     everything: Everything = False,
 ) -> None:
     """Deliver dead letters again. Exit with 1 if an --offset is not a dead letter."""
-    chosen = _chosen(offsets, everything)
+    chosen = chosen_offsets(offsets, everything)
     async with cli.client() as client:
         count = await client.topics.redrive(topic, subscription, chosen)
-    _report_dead_letters(cli, "redriven", count, chosen)
+    report_dead_letters(cli, "redriven", count, chosen)
 
 
 @remote(app, "discard")
@@ -401,19 +401,19 @@ async def discard(
     everything: Everything = False,
 ) -> None:
     """Delete dead letters. Exit with 1 if an --offset is not a dead letter."""
-    chosen = _chosen(offsets, everything)
+    chosen = chosen_offsets(offsets, everything)
     async with cli.client() as client:
         count = await client.topics.discard_dead_letters(topic, subscription, chosen)
-    _report_dead_letters(cli, "discarded", count, chosen)
+    report_dead_letters(cli, "discarded", count, chosen)
 
 
-def _chosen(offsets: Sequence[int] | None, everything: bool) -> list[int] | None:
+def chosen_offsets(offsets: Sequence[int] | None, everything: bool) -> list[int] | None:
     if bool(offsets) == everything:
         raise CommandError("give either --offset or --all", USAGE)
     return sorted(set(offsets)) if offsets else None
 
 
-def _report_dead_letters(cli: Remote, done: str, count: int, chosen: list[int] | None) -> None:
+def report_dead_letters(cli: Remote, done: str, count: int, chosen: list[int] | None) -> None:
     report(cli.out, f"{counted(count, 'dead letter')} {done}", **{done: count})
     if chosen and count < len(chosen):
         raise CommandError(f"no dead letter at {len(chosen) - count} of the given offsets")

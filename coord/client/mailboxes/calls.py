@@ -57,9 +57,14 @@ class MessageCalls:
             return None
         return await recorded_entry(self._core, call, reply.recorded)
 
-    async def give_back(self, call: JournalCall, mailbox: str, received_as: str) -> JournalEntry:
-        """Return a message that the handler has not observed to its mailbox."""
-        return await self._recorded(RETURN, call, mailbox=mailbox, received_as=received_as)
+    async def give_back(
+        self, call: JournalCall, mailbox: str, received_as: str, error: str = ""
+    ) -> JournalEntry:
+        """Return a message that the handler has not observed to its mailbox. With an `error`, it
+        becomes a dead letter."""
+        return await self._recorded(
+            RETURN, call, mailbox=mailbox, received_as=received_as, error=error
+        )
 
     async def reply(
         self, call: JournalCall, mailbox: str, request_id: int, value: bytes

@@ -25,6 +25,7 @@ from coord.client.mailboxes.types import (
 )
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.convert import spec_message
+from coord.client.topics.deliveries import Source
 from coord.client.topics.topics import Topics
 from coord.client.topics.types import DeadLetter, Published
 from coord.client.transport.channel import ClientMethod
@@ -206,12 +207,21 @@ class Mailboxes:
         )
 
     async def redrive(
-        self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None
+        self,
+        mailbox: str,
+        offsets: Iterable[int] | None = None,
+        *,
+        repeat_effects: bool = False,
+        timeout_ms: int | None = None,
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, ahead of unread messages, and
-        return how many there were. The agent handles each from the start, with its newest state."""
-        topic = TOPIC_PREFIX + check_mailbox(mailbox)
-        return await self._topics.redrive(topic, SUBSCRIPTION, offsets, timeout_ms=timeout_ms)
+        return how many there were. The agent handles each from the start, with its newest state.
+        Raises InvalidArgumentError if it had already acted on one, unless `repeat_effects` is set.
+        """
+        source = Source(TOPIC_PREFIX + check_mailbox(mailbox), SUBSCRIPTION)
+        return await self._topics._redrive(
+            source, offsets, timeout_ms, repeat_effects=repeat_effects
+        )
 
     async def discard_dead_letters(
         self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None

@@ -125,11 +125,22 @@ class Mailboxes:
         )
 
     def redrive(
-        self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None
+        self,
+        mailbox: str,
+        offsets: Iterable[int] | None = None,
+        *,
+        repeat_effects: bool = False,
+        timeout_ms: int | None = None,
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, ahead of unread messages, and
-        return how many there were. The agent handles each from the start, with its newest state."""
-        return self._loop.run(self._inner.redrive(mailbox, offsets, timeout_ms=timeout_ms))
+        return how many there were. The agent handles each from the start, with its newest state.
+        Raises InvalidArgumentError if it had already acted on one, unless `repeat_effects` is
+        set."""
+        return self._loop.run(
+            self._inner.redrive(
+                mailbox, offsets, repeat_effects=repeat_effects, timeout_ms=timeout_ms
+            )
+        )
 
     def discard_dead_letters(
         self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None

@@ -167,7 +167,10 @@ class ClaimLine:
             )
             asked_at_s = clock.now_s()
             reply = await self._call_while_wanted(request, deadline)
-        return [claimed_task(task, session.session_id, asked_at_s) for task in reply.tasks]
+        return [
+            claimed_task(task, session.session_id, asked_at_s, reply.header.cluster_id)
+            for task in reply.tasks
+        ]
 
     async def _call_while_wanted(
         self, request: pb.ClaimRequest, deadline: Deadline
@@ -241,7 +244,9 @@ class ClaimLine:
             giving.add_done_callback(self._giving_back.discard)
 
 
-def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> ClaimedTask:
+def claimed_task(
+    task: pb.ClaimedTask, session_id: int, claimed_at_s: float, cluster_id: str = ""
+) -> ClaimedTask:
     """Return the task in the form that users see."""
     labels, resources, seed = task.labels, task.resources, task.trace_seed
     return ClaimedTask(
@@ -275,6 +280,7 @@ def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> 
         task.queued_ms,
         task.submitted_unix_ms,
         task.max_lost_leases,
+        cluster_id,
     )
 
 

@@ -311,10 +311,12 @@ class Work(HeldTasks):
 
     # ---- news from the link
 
-    def _arrive(self, task: pb.ClaimedTask, session_id: int, since_s: float) -> None:
+    def _arrive(
+        self, task: pb.ClaimedTask, session_id: int, since_s: float, cluster_id: str
+    ) -> None:
         key = (task.task_id, task.fencing_token)
         self._leases[key] = session_id
-        claim = claimed_task(task, session_id, since_s)
+        claim = claimed_task(task, session_id, since_s, cluster_id)
         if task.has_pointers:
             self._loading[key] = claim, asyncio.ensure_future(self._load(key, claim))
             return

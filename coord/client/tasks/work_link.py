@@ -67,7 +67,7 @@ class Listener:
     """The interface that is told what happens on the link."""
 
     held: Callable[[], Collection[Key]]  # leases that the node is to watch
-    arrived: Callable[[pb.ClaimedTask, int, float], None]  # with its session, and since when
+    arrived: Callable[[pb.ClaimedTask, int, float, str], None]  # session, since when, cluster
     lost: Callable[[LostTask], None]
     ending: Callable[[EndingTask], None]
     trouble: Callable[[CoordError], None]  # a stream ended; another one is opened
@@ -279,7 +279,8 @@ class WorkLink:
             for task in assignment.claimed.tasks:
                 self._slots.fill((task.task_id, task.fencing_token))
                 since_s = assignment.since_clock_ms / 1000
-                self._listener.arrived(task, session.session_id, since_s)
+                cluster_id = assignment.claimed.header.cluster_id
+                self._listener.arrived(task, session.session_id, since_s, cluster_id)
         self._tell_of_leases(message, session)
         for sequence in message.unused:
             self._settle(sequence)
@@ -372,7 +373,7 @@ class WorkLink:
                 continue
             for task in reply.tasks:
                 self._slots.fill_taken((task.task_id, task.fencing_token))
-                self._listener.arrived(task, session.session_id, since_s)
+                self._listener.arrived(task, session.session_id, since_s, reply.header.cluster_id)
             return len(reply.tasks)
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:

@@ -391,7 +391,7 @@ class Topics:
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, each with a new count of
         attempts, and return how many there were. Other subscriptions are not affected."""
-        return await self._redrive(Source(topic, subscription), offsets, False, timeout_ms)
+        return await self._redrive(Source(topic, subscription), offsets, timeout_ms)
 
     async def discard_dead_letters(
         self,
@@ -402,13 +402,13 @@ class Topics:
         timeout_ms: int | None = None,
     ) -> int:
         """Delete the dead letters at `offsets` (default: all), and return how many there were."""
-        return await self._redrive(Source(topic, subscription), offsets, True, timeout_ms)
+        return await self._redrive(Source(topic, subscription), offsets, timeout_ms, discard=True)
 
     async def _redrive(
-        self, source: Source, offsets: Iterable[int] | None, discard: bool, timeout_ms: int | None
+        self, source: Source, offsets: Iterable[int] | None, timeout_ms: int | None, **flags: bool
     ) -> int:
         write = partial(
-            self._write, methods.REDRIVE_MESSAGES, timeout_ms, discard=discard, **source._asdict()
+            self._write, methods.REDRIVE_MESSAGES, timeout_ms, **flags, **source._asdict()
         )
         total = after = 0
         if offsets is not None:

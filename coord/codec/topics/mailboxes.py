@@ -48,7 +48,7 @@ def _receive(m: pb.ReceiveMessageRequest) -> ReceiveMessage:
 
 
 def _return(m: pb.ReturnMessageRequest) -> ReturnMessage:
-    return ReturnMessage(m.mailbox, m.received_as, call_in(m))
+    return ReturnMessage(m.mailbox, m.received_as, call_in(m), m.error)
 
 
 def _reply(m: pb.ReplyMessageRequest) -> ReplyToRequest:

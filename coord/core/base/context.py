@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from coord.core.base.access import Principal, Thing, Verb
 from coord.core.base.limits import Limits
@@ -11,6 +11,8 @@ from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.request import Event
 from coord.core.base.timers import Timers
 from coord.core.base.values import VALUES_LEVEL, References
+
+_SCANNED_ENTRIES: Final = 1_000
 
 
 class Caller(Protocol):
@@ -72,6 +74,7 @@ class Context:
         "retentions",
         "revision",
         "rules",
+        "scans_left",
         "session_id",
         "session_timers",
         "steps_left",
@@ -109,6 +112,9 @@ class Context:
         self.expiries_left = limits.max_expiries_per_batch
         # The steps that the evaluation of workflows may still do in this batch.
         self.steps_left = limits.max_workflow_steps
+        # The journal entries that ending or retrying receivers may still read in this batch. The
+        # last task may overdraw it.
+        self.scans_left = _SCANNED_ENTRIES
         self._announced: set[tuple[Enum, str | Name]] = set()
 
     def name(self, name: str) -> Name:
@@ -138,6 +144,7 @@ class Context:
             self.key_changes = []
         self.expiries_left = self.limits.max_expiries_per_batch
         self.steps_left = self.limits.max_workflow_steps
+        self.scans_left = _SCANNED_ENTRIES
         if self.level >= VALUES_LEVEL:
             self.refs.min_bytes = self.limits.min_referenced_bytes
         self._announced.clear()

@@ -154,8 +154,14 @@ def _settle_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> None:
 def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> BulkApplied:
     tasks, action, changed = tables.tasks, command.action, 0
     states = wanted_states(action, command.states, TASK_STATES)
+    processed = 0
     for task_id in command.ids:
+        if processed and ctx.scans_left <= 0:
+            break
+        processed += 1
         task = tasks.task_here(ctx, task_id)
+        if task is not None and action == Action.RETRY:
+            tasks.mail.hooks.count_check(ctx, task)
         if (
             task is not None
             and task.state in states
@@ -168,7 +174,7 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
             changed += 1
     if changed and action == Action.DELETE:
         ctx.next_revision()
-    return BulkApplied(len(command.ids), changed, (), ctx.revision)
+    return BulkApplied(processed, changed, (), ctx.revision)
 
 
 def _change_task(ctx: Context, tables: TaskTables, found: Task, command: BulkTasks) -> None:

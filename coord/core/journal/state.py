@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
@@ -17,6 +17,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
 from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
 
@@ -24,6 +25,8 @@ ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500
 RESTART_KEY: Final = "restart\x1frestart;"  # of the first entry after a restart
 APPROVAL: Final = "$approval:"  # begins the signals of `coord.core.journal.approvals`
+FETCH: Final = "\x1ffetch;"  # ends the keys under which workers record fetches from topics
+_FETCHES_LEVEL: Final = 9
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 
 
@@ -87,10 +90,33 @@ class Signals:
         self.unread: dict[str, deque[int]] = {}  # numbers by name, the first one first
 
 
+class Fetches(NamedTuple):
+    """The share of recorded fetches in a journal. It does not count toward the limits of other
+    entries, because handlers that were written before fetches were recorded must still fit."""
+
+    entries: int = 0
+    size: int = 0
+    saved: int = 0
+
+
+_NO_FETCHES: Final = Fetches()
+
+
 class Journal:
     """The index of one task's entries, which is derived from them."""
 
-    __slots__ = ("approvals", "effects", "last", "open", "saved", "signals", "steps", "waits")
+    __slots__ = (
+        "approvals",
+        "effects",
+        "fetches",
+        "has_messages",
+        "last",
+        "open",
+        "saved",
+        "signals",
+        "steps",
+        "waits",
+    )
 
     def __init__(self) -> None:
         self.steps: dict[str, int] = {}  # numbers by key
@@ -101,6 +127,16 @@ class Journal:
         self.approvals: dict[str, int] | None = None  # requests, by the signals that decide them
         self.last = 0
         self.saved = 0  # the sum of `saved_bytes` over the outcomes
+        self.fetches = _NO_FETCHES
+        self.has_messages = False
+
+    def count(self, limits: Limits, entry: Entry) -> None:
+        """Count the bytes of the next entry."""
+        saved = saved_bytes(limits, entry.outcome)
+        self.saved += saved
+        if entry.state == _STEP and entry.key.endswith(FETCH):
+            old, size = self.fetches, entry_size(entry.key, entry.outcome)
+            self.fetches = Fetches(old.entries + 1, old.size + size, old.saved + saved)
 
     def note(self, number: int, entry: Entry) -> None:
         """Index the next entry."""
@@ -122,6 +158,7 @@ class Journal:
                 signals.unread.setdefault(entry.signal, deque()).append(number)
         else:
             self.waits[entry.key] = number
+            self.has_messages |= entry.signal.startswith(MAILBOX)
 
 
 def _encode_entry(at: EntryId, entry: Entry) -> Row:
@@ -202,10 +239,25 @@ def check_room(
     """Return why the journal of a task cannot take such an entry, or None. `times`: how often its
     bytes must fit."""
     journal, limits = tables.journals.get(task.serial), ctx.limits
-    if journal is not None and journal.last >= limits.max_journal_entries:
+    if journal is not None and key.endswith(FETCH) and ctx.level >= _FETCHES_LEVEL:
+        return _check_fetch(limits, journal, task.journal_size + entry_size(key, outcome, signal))
+    entries = 0 if journal is None else journal.last - _exempt(ctx, journal).entries
+    if entries >= limits.max_journal_entries:
         return limit_exceeded("entries_of_one_journal", limits.max_journal_entries)
     size, saved = entry_size(key, outcome, signal), saved_bytes(limits, outcome)
     return _check_bytes(ctx, journal, task.journal_size + times * size, times * saved, 1)
+
+
+def _exempt(ctx: Context, journal: Journal | None) -> Fetches:
+    return _NO_FETCHES if journal is None or ctx.level < _FETCHES_LEVEL else journal.fetches
+
+
+def _check_fetch(limits: Limits, journal: Journal, size: int) -> Rejected | None:
+    """Workers stop recording fetches before they reach these limits."""
+    entries, plain = 3 * limits.max_journal_entries, 2 * limits.max_journal_plain_bytes
+    if journal.last >= entries:
+        return limit_exceeded("entries_of_one_journal", entries)
+    return limit_exceeded("plain_bytes_of_one_journal", plain) if size > plain else None
 
 
 def check_end(ctx: Context, journal: Journal, task: Task, outcome: Value) -> Rejected | None:
@@ -220,6 +272,8 @@ def _check_bytes(
 ) -> Rejected | None:
     """Check the plain `size` that a journal would have with a new outcome, which saves `saved`.
     One limit bounds the memory of nodes, and the other that of a worker that replays the task."""
+    exempt = _exempt(ctx, journal)
+    size, saved = size - exempt.size, saved - exempt.saved
     if ctx.level >= VALUES_LEVEL:
         limit = factor * ctx.limits.max_journal_plain_bytes
         if size > limit:
@@ -240,7 +294,7 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
     if journal.approvals:
         _index_approval(tables, task.serial, journal.approvals, entry)
     entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
-    journal.saved += saved_bytes(ctx.limits, entry.outcome)
+    journal.count(ctx.limits, entry)
     _count(task, entry.outcome, 1)
     tables.entries.insert((task.serial, number), entry)
     grow_journal(tables.tasks, task, entry.size)
@@ -345,7 +399,7 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
             journal = Journal()
             tables.journals.put(serial, journal)
         sizes[serial] += entry.size
-        journal.saved += saved_bytes(ctx.limits, entry.outcome)
+        journal.count(ctx.limits, entry)
         journal.note(number, entry)
         if journal.approvals:
             _index_approval(tables, serial, journal.approvals, entry)

@@ -11,6 +11,7 @@ from coord.core.mailboxes import instances, succession
 from coord.core.mailboxes.restart import restart_task
 from coord.core.mailboxes.state import MailboxTables
 from coord.core.mailboxes.storing import check_messages, store_messages
+from coord.core.mailboxes.turns import count_scan
 from coord.core.tasks.flows import Commit, CommittedAck
 from coord.core.tasks.mail import RECOVERY_LEVEL, Restart, served_mailbox
 from coord.core.tasks.records import Lease, Task
@@ -68,6 +69,10 @@ class Hooks:
     def purged(self, serial: int) -> None:
         if serial in self._tables.failed:
             self._tables.failed.remove(serial)
+
+    def count_check(self, ctx: Context, task: Task) -> None:
+        if task.serial in self._tables.failed:
+            count_scan(ctx, self._tables, task)
 
     def check_retry(self, task: Task) -> Rejected | None:
         return succession.check_retry(self._tables, task)

@@ -13,7 +13,14 @@ from coord.core.mailboxes.requests import fail_request, short_error
 from coord.core.mailboxes.saving import drop_state, save_state
 from coord.core.mailboxes.state import Agent, Mailbox, MailboxTables, topic_of
 from coord.core.mailboxes.storing import MAX_NAME_BYTES
-from coord.core.mailboxes.turns import Receipt, message_in, receipts, state_version
+from coord.core.mailboxes.turns import (
+    Receipt,
+    count_scan,
+    has_acted,
+    message_in,
+    receipts,
+    state_version,
+)
 from coord.core.tasks.mail import served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import DEAD
@@ -83,6 +90,7 @@ def task_ended(ctx: Context, tables: MailboxTables, task: Task) -> None:
         return
     if name is None and not tables.requests.size:
         return
+    count_scan(ctx, tables, task)
     taken = receipts(tables, task)
     for receipt in taken:
         fail_request(ctx, tables, task, receipt)
@@ -116,10 +124,22 @@ def record_failure(
     tables.failed.insert(task.serial, ctx.revision)
     subscription, error = tables.subscription(name), short_error(task)
     ending = f"task {task.task_id} {'failed' if task.state is DEAD else 'was cancelled'}"
+    acted = bool(own) and has_acted(tables, task)
+    ending += " with side effects" if acted else ""
     last = f"{ending}: {error}" if error else ending
     earlier = f"{ending} after this message and before its next restart"
     for receipt in own:
         message = message_in(ctx, tables, task, receipt.entry)
         if subscription is not None and message is not None:
             text = last if receipt is own[-1] else earlier
-            put_dead(ctx, tables.topics, subscription, receipt.offset, message, task.attempt, text)
+            put_dead(
+                ctx,
+                tables.topics,
+                subscription,
+                receipt.offset,
+                message,
+                task.attempt,
+                text,
+                task.serial,
+                acted,
+            )

@@ -15,7 +15,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.blobs.attaching import OUTCOME, names_in
 from coord.core.blobs.store import Blob
-from coord.core.domain import CommandSpec, always, under_way
+from coord.core.domain import CommandSpec, Trim, always, under_way
 from coord.core.journal.calls import JournalCall, Recorded, open_call, record_call, validate_call
 from coord.core.journal.state import EntryState, check_room
 from coord.core.mailboxes.sending import RECEIVES, check_not_hedged, fixed_cost, mailbox_in, settle
@@ -28,7 +28,7 @@ from coord.core.tasks.queues import quota
 from coord.core.tasks.records import Task
 from coord.core.topics.delivery import consume, peek
 from coord.core.topics.lifecycle import check_new_topics
-from coord.core.topics.pending import put_back
+from coord.core.topics.pending import put_back, put_dead
 from coord.core.topics.records import SUBSCRIPTION_BYTES, TOPIC_BYTES, Message
 
 _WAITED: Final = int(EntryState.WAITED)
@@ -137,16 +137,23 @@ RECEIVE: Final = CommandSpec(
 @dataclass(slots=True)
 class ReturnMessage:
     """Put a message that a task has received under the key `received_as` back in its place. It is
-    dropped if its mailbox has been deleted since."""
+    dropped if its mailbox has been deleted since. With an `error`, it becomes a dead letter."""
 
     mailbox: str
     received_as: str
     call: JournalCall | None
+    error: str = ""
+
+
+def _without_error(command: ReturnMessage) -> None:
+    command.error = ""
 
 
 def _validate_return(command: ReturnMessage, level: int) -> Rejected | None:
-    return _validate_receive(command, level) or check_utf8_size(
-        "received_as", command.received_as, LIMITS.max_journal_key_bytes
+    return (
+        _validate_receive(command, level)
+        or check_utf8_size("error", command.error, LIMITS.max_note_bytes)
+        or check_utf8_size("received_as", command.received_as, LIMITS.max_journal_key_bytes)
     )
 
 
@@ -165,7 +172,11 @@ def _return(ctx: Context, tables: MailboxTables, command: ReturnMessage) -> Reje
     about, subscription = json.loads(entry.detail), tables.subscription(ctx.name(command.mailbox))
     message = message_in(ctx, tables, task, entry)
     if subscription is not None and subscription.id == about["subscription"] and message:
-        put_back(ctx, tables.topics, subscription, about["offset"], message)
+        topics, offset = tables.topics, about["offset"]
+        if command.error:
+            put_dead(ctx, topics, subscription, offset, message, task.attempt, command.error)
+        else:
+            put_back(ctx, topics, subscription, offset, message)
     return record_call(ctx, journals, task, call, outcome)
 
 
@@ -178,4 +189,5 @@ RETURN: Final = CommandSpec(
     cost=fixed_cost,
     grows=always,
     continues=under_way,
+    trims=(Trim(RECOVERY_LEVEL, _without_error),),
 )

@@ -20,6 +20,8 @@ from coord.core.tasks.states import COMPLETED
 
 REQUEST_ID: Final = "request-id"
 _REPLY_KEPT_MS: Final = 60_000  # for a client whose poll is interrupted by a failover
+_LATE_REPLY_MS: Final = 14 * 86_400_000  # as long as dead letters and dead tasks stay by default
+_REPORTED: Final = "{}"  # replaces a failure once its task has been notified
 _MAX_ERROR_BYTES: Final = 512  # it travels in the trailers of a response
 _TRACEBACK: Final = '\n  File "'
 
@@ -46,11 +48,14 @@ def _remove(ctx: Context, tables: MailboxTables, number: int) -> Request:
 
 
 def request_due(ctx: Context, tables: MailboxTables, number: int) -> None:
-    """Remove a request that has expired, and notify its task if it has failed."""
+    """Remove a request that has expired, and notify its task if it has failed. It then stays, so
+    that a retry of the task can get the reply of a receiver that has recovered."""
     request = _remove(ctx, tables, number)
-    if request.task and request.failure:
+    if request.task and request.failure not in ("", _REPORTED):
         signal = f"{FAILED_REPLY}{number}"
         signal_parent(ctx, tables.journals, request.task, signal, request.failure.encode())
+        kept = request._replace(failure=_REPORTED, expires_at_ms=ctx.now_ms + _LATE_REPLY_MS)
+        add_request(ctx, tables, number, kept)
 
 
 def _is_open(ctx: Context, request: Request) -> bool:
@@ -66,7 +71,9 @@ def _keep_for_client(ctx: Context, tables: MailboxTables, number: int, ended: Re
 def answer(ctx: Context, tables: MailboxTables, mailbox: str, number: int, value: Value) -> bool:
     """Answer a request, and return whether its caller was still waiting."""
     request = tables.requests.get(number)
-    if request is None or request.mailbox != ctx.name(mailbox) or not _is_open(ctx, request):
+    if request is None or request.mailbox != ctx.name(mailbox):
+        return False
+    if request.failure != _REPORTED and not _is_open(ctx, request):
         return False
     _remove(ctx, tables, number)
     ctx.next_revision()
@@ -76,7 +83,7 @@ def answer(ctx: Context, tables: MailboxTables, mailbox: str, number: int, value
         return True
     signal_parent(ctx, tables.journals, request.task, f"{REPLY}{number}", value)
     task = tables.tasks.tasks.get(request.task)
-    if task is None:
+    if task is None or request.failure:
         return False
     return not task.finished if ctx.level >= RECOVERY_LEVEL else task.state is not COMPLETED
 

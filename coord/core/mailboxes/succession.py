@@ -27,14 +27,14 @@ from coord.core.mailboxes.instances import (
 )
 from coord.core.mailboxes.saving import drop_state
 from coord.core.mailboxes.state import Agent, MailboxTables, topic_of
-from coord.core.mailboxes.turns import Receipt, has_acted, receipts, state_version
+from coord.core.mailboxes.turns import Receipt, count_scan, has_acted, receipts, state_version
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.mail import MAILBOX, awaited_mailboxes, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CLAIMED, DEAD, SUSPENDED
 from coord.core.tasks.transitions import cancel, cancel_dead
-from coord.core.topics import pending, records
+from coord.core.topics import pending
 
 _REVIEWED_AT_A_TIME: Final = 16
 _SUPERSEDED: Final = "its agent has continued without it"
@@ -58,7 +58,7 @@ def _plan(tables: MailboxTables, task: Task) -> _Retry | None:
     letters = own = own_receipts(tables, name, receipts(tables, task))
     version, is_declared = state_version(tables, task), is_in_declared_queue(tables, name, task)
     if task.serial in tables.failed:
-        letters = _still_dead(tables, own)
+        letters = _still_dead(tables, task, own)
         resumes = len(letters) == len(own) and version == current_version(tables, name)
     elif own or is_declared:  # it ended at level 8, which kept no state and no dead letters
         resumes = not is_outdated(tables, name, task)
@@ -73,9 +73,10 @@ def _plan(tables: MailboxTables, task: Task) -> _Retry | None:
     return _Retry(name, letters, resumes)
 
 
-def _still_dead(tables: MailboxTables, own: list[Receipt]) -> list[Receipt]:
+def _still_dead(tables: MailboxTables, task: Task, own: list[Receipt]) -> list[Receipt]:
+    """A message that has failed again belongs to the later instance, which may have paid for it."""
     rows = [(one, tables.topics.pending.get((one.subscription, one.offset))) for one in own]
-    return [one for one, row in rows if row is not None and row.state == records.DEAD]
+    return [one for one, row in rows if row is not None and row.instance == task.serial]
 
 
 def _would_repeat(tables: MailboxTables, task: Task, plan: _Retry) -> bool:
@@ -91,7 +92,7 @@ def check_retry(tables: MailboxTables, task: Task) -> Rejected | None:
         "task_id",
         f"task {task.task_id} cannot be retried: the agent of mailbox {plan.mailbox[1]!a} has "
         "continued without it, and would repeat its effects, sends or children. To handle its "
-        "message again anyway, use `coord mailbox redrive`",
+        "message again anyway, use `coord mailbox redrive --repeat-effects`",
     )
 
 
@@ -100,19 +101,20 @@ def prepare_retry(ctx: Context, tables: MailboxTables, task: Task) -> bool:
     plan = _plan(tables, task)
     if plan is None:
         return True
+    count_scan(ctx, tables, task)
     name, tasks = plan.mailbox, tables.tasks
     if task.serial not in tables.failed:
         record_failure(ctx, tables, name, task, plan.letters)
     if not plan.resumes:
         if not _would_repeat(tables, task, plan):
-            is_resent = _resend(ctx, tables, name, plan.letters)
+            is_resent = _resend(ctx, tables, name, task, plan.letters)
             if task.state is DEAD:
                 note_error(task, _RESENT if is_resent else _SUPERSEDED)
                 cancel_dead(ctx, tasks, tasks.queues.edit(task.queue), task)
         ctx.next_revision()
         return False
     subscription = tables.subscription(name)
-    for one in _still_dead(tables, plan.letters):
+    for one in _still_dead(tables, task, plan.letters):
         assert subscription is not None
         pending.finish(ctx, tables.topics, subscription, one.offset)
     tables.failed.remove(task.serial)
@@ -124,8 +126,10 @@ def prepare_retry(ctx: Context, tables: MailboxTables, task: Task) -> bool:
     return True
 
 
-def _resend(ctx: Context, tables: MailboxTables, name: Name, own: list[Receipt]) -> bool:
-    subscription, letters = tables.subscription(name), _still_dead(tables, own)
+def _resend(
+    ctx: Context, tables: MailboxTables, name: Name, task: Task, own: list[Receipt]
+) -> bool:
+    subscription, letters = tables.subscription(name), _still_dead(tables, task, own)
     if subscription is None or not letters:
         return False
     for one in letters:
@@ -149,6 +153,11 @@ def _is_idle(tables: MailboxTables, name: Name, task: Task) -> bool:
     return not any(one.signal for one in waits) and not has_acted(tables, task)
 
 
+def _only_waits(tables: MailboxTables, name: Name, task: Task) -> bool:
+    """Return whether an instance will do nothing more unless it gets a message."""
+    return task.state is SUSPENDED and not task.ready_at_ms and _is_idle(tables, name, task)
+
+
 def _retire(ctx: Context, tables: MailboxTables, task: Task, reason: str) -> None:
     tasks = tables.tasks
     note_error(tasks.tasks.edit(task.serial), reason)
@@ -168,7 +177,7 @@ def review(ctx: Context, tables: MailboxTables, name: Name, agent: Agent | None)
         drop_state(ctx, tables, name)
         if last is not None:
             tables.mailboxes.edit(name).was_deleted = True
-    if last is not None and last.state is SUSPENDED and name in awaited_mailboxes(last):
+    if last is not None and tables.mailboxes[name].was_deleted and _only_waits(tables, name, last):
         _retire_if_deleted(ctx, tables, name, last)
     queues = [] if last is None else [last.queue]
     if agent is not None and (name[0], agent.spec.queue) not in queues:
@@ -196,7 +205,7 @@ def _review_line(ctx: Context, tables: MailboxTables, name: Name, queue: Name) -
 def _supersede(ctx: Context, tables: MailboxTables, name: Name, task: Task) -> None:
     _retire(ctx, tables, task, _SUPERSEDED)
     if not has_acted(tables, task):
-        _resend(ctx, tables, name, own_receipts(tables, name, receipts(tables, task)))
+        _resend(ctx, tables, name, task, own_receipts(tables, name, receipts(tables, task)))
 
 
 def _retire_if_deleted(ctx: Context, tables: MailboxTables, name: Name, task: Task) -> None:

@@ -11,13 +11,15 @@ from coord.core.base.values import ref_of
 from coord.core.blobs.store import DELETED
 from coord.core.journal.state import RESTART_KEY, Entry, EntryState
 from coord.core.mailboxes.state import MailboxTables
-from coord.core.tasks.mail import mailbox_in
+from coord.core.tasks.mail import mailbox_in, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.topics.records import Message
 from coord.pointers import is_pointer, parse
 
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _OF_A_REPLY: Final = '{"delivered"'  # begins the detail of its entry
+_KEY_READ: Final = "idempotency key read\x1fkeyed;"  # by a step, which may have paid with it
+_FREE_ENTRIES: Final = 16  # of a journal: the usual cost of ending a task covers them
 
 
 class Receipt(NamedTuple):
@@ -42,11 +44,18 @@ def state_version(tables: MailboxTables, task: Task) -> int:
     return 0 if entry is None else entry.token
 
 
+def count_scan(ctx: Context, tables: MailboxTables, task: Task) -> None:
+    """Charge the log entry for reading a task's journal with the functions of this module."""
+    journal = tables.journals.journals.get(task.serial)
+    if journal is not None and (journal.has_messages or served_mailbox(task)):
+        ctx.scans_left -= max(0, journal.last - _FREE_ENTRIES)
+
+
 def receipts(tables: MailboxTables, task: Task) -> list[Receipt]:
     """Return the messages of the turn, without those that it has returned or a fork has copied."""
     serial, entries = task.serial, tables.journals.entries
     journal = tables.journals.journals.get(serial)
-    if journal is None:
+    if journal is None or not journal.has_messages:
         return []
     waits = [entries[serial, number] for number in journal.waits.values()]
     taken = [one for one in waits if one.detail and mailbox_in(one.signal) and one.token > serial]
@@ -69,8 +78,9 @@ def return_mark(received_as: str) -> bytes:
 
 
 def has_acted(tables: MailboxTables, task: Task) -> bool:
-    """Return whether the turn has an effect, a send, a board write, an approval or a child, which
-    another instance would repeat. A reply does not count, because only the first is delivered."""
+    """Return whether the turn has an effect, a send, a board write, an approval, a child or a step
+    with an idempotency key, which another instance would repeat. A reply does not count, because
+    only the first is delivered."""
     serial, entries = task.serial, tables.journals.entries
     children = tables.tasks.family.children.get(serial)
     if children is not None and children.last() > state_version(tables, task):
@@ -78,11 +88,12 @@ def has_acted(tables: MailboxTables, task: Task) -> bool:
     journal = tables.journals.journals.get(serial)
     if journal is None:
         return False
+    if _KEY_READ in journal.steps:
+        return True
     if any(entries[serial, number].state != _NOT_DONE for number in journal.effects.values()):
         return True
-    details = [
-        entries[serial, at].detail for key, at in journal.steps.items() if key != RESTART_KEY
-    ]
+    steps = (entries[serial, at] for key, at in journal.steps.items() if key != RESTART_KEY)
+    details = (one.detail for one in steps if not one.is_discarded)
     return any(one and not one.startswith(_OF_A_REPLY) for one in details)
 
 

@@ -61,6 +61,10 @@ class MailHooks(Protocol):
         """Remove what was recorded about the end of a task."""
         ...
 
+    def count_check(self, ctx: Context, task: Task) -> None:
+        """Deduct the work of `check_retry` from `ctx.scans_left`."""
+        ...
+
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be retried, or None."""
         ...

@@ -20,8 +20,9 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.domain import CommandSpec, always
+from coord.core.domain import CommandSpec, Trim, always
 from coord.core.state import State
+from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.queues.quota import check_room
 from coord.core.topics.commands import (
     DURATION,
@@ -302,6 +303,7 @@ class RedriveMessages:
     offsets: tuple[int, ...] = ()
     after_offset: int = 0
     discard: bool = False
+    repeat_effects: bool = False
 
 
 class MessagesRedriven(NamedTuple):
@@ -332,6 +334,10 @@ def _redrive(
         if len(offsets) > limit:
             offsets.pop()
             after = offsets[-1]
+    if not (command.discard or command.repeat_effects):
+        refused = _check_effects(tables, found, offsets)
+        if refused is not None:
+            return refused
     affected = 0
     for offset in offsets:
         pending = tables.pending.get((found.id, offset))
@@ -342,6 +348,23 @@ def _redrive(
         ctx.next_revision()
         wake(ctx, tables, found)
     return MessagesRedriven(affected, after)
+
+
+def _check_effects(tables: TopicTables, found: Subscription, offsets: list[int]) -> Rejected | None:
+    for offset in offsets:
+        pending = tables.pending.get((found.id, offset))
+        if pending is not None and pending.has_effects:
+            return invalid(
+                "repeat_effects",
+                f"the agent had acted on dead letter {offset} before it failed, so a redrive would "
+                "repeat its effects under new idempotency keys. Retry the failed task, discard the "
+                "dead letter, or use `coord mailbox redrive --repeat-effects`",
+            )
+    return None
+
+
+def _without_repeats(command: RedriveMessages) -> None:
+    command.repeat_effects = False
 
 
 def _redrive_cost(state: State, namespace: str, command: RedriveMessages) -> int:
@@ -356,6 +379,7 @@ REDRIVE: Final = CommandSpec(
     ),
     validate=_validate_redrive,
     cost=_redrive_cost,
+    trims=(Trim(RECOVERY_LEVEL, _without_repeats),),
 )
 
 COMMANDS: Final[tuple[CommandSpec, ...]] = (SUBSCRIBE, UNSUBSCRIBE, FETCH, ACKNOWLEDGE, REDRIVE)

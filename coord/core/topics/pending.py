@@ -107,6 +107,7 @@ def revive(ctx: Context, tables: TopicTables, subscription: Subscription, offset
     pending = tables.pending.edit(key)
     _leave(tables, subscription, offset, pending)
     pending.attempts = pending.token = 0
+    pending.instance, pending.has_effects = 0, False
     _set_timer(ctx, key, pending, 0)
     _enter(progress_of(subscription), offset, pending)
 
@@ -127,11 +128,13 @@ def put_dead(
     message: Message,
     attempts: int,
     error: str,
+    instance: int = 0,
+    has_effects: bool = False,
 ) -> None:
     """Make a dead letter of a message that was acknowledged, unless it is pending again."""
     pending = _reopen(ctx, tables, subscription, offset, message)
     if pending is not None:
-        pending.attempts = attempts
+        pending.attempts, pending.instance, pending.has_effects = attempts, instance, has_effects
         set_error(tables, subscription.topic.name[0], pending, error)
         bury(ctx, tables, subscription, offset, pending)
 

@@ -218,7 +218,8 @@ class Pending:
 
     `key` is empty unless the subscription is ordered. `token` is that of the latest delivery, until
     its consumer gives the message up. A dead letter gets its own `copy` of the message, so that
-    retention cannot remove it, and keeps that when it is redriven."""
+    retention cannot remove it, and keeps that when it is redriven. `instance` is the agent's
+    task that left the dead letter, or 0, and `has_effects` says whether that had acted on it."""
 
     state: int
     key: str = ""
@@ -227,6 +228,8 @@ class Pending:
     due_ms: int = 0
     error: str = ""
     copy: Message | None = None
+    instance: int = 0
+    has_effects: bool = False
     subscription: Subscription | None = None  # derived
 
 
@@ -284,12 +287,15 @@ def _message_of(row: GivenRow) -> Message:
 
 def pending_row(key: tuple[int, int], one: Pending) -> Row:
     row = (*key, one.state, one.key, one.attempts, one.token, one.due_ms, one.error)
-    return row if one.copy is None else (*row, *one.copy)
+    if one.copy is None:
+        return row
+    return (*row, *one.copy, one.instance, one.has_effects) if one.instance else (*row, *one.copy)
 
 
 def pending_in(row: GivenRow) -> tuple[tuple[int, int], Pending]:
     copy = _message_of(row[8:]) if row[8:] else None
-    return (row[0], row[1]), Pending(row[2], row[3], row[4], row[5], row[6], row[7], copy)
+    pending = Pending(row[2], row[3], row[4], row[5], row[6], row[7], copy, *row[15:])
+    return (row[0], row[1]), pending
 
 
 def known_id_row(key: tuple[int, str], known: KnownId) -> Row:

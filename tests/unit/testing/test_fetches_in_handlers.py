@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
 from agentnode import Agent, Context, Result, TaskContext
 from coord.client import Delivery, NewMessage, TaskFailedError
 from coord.testing import LocalCluster, Workers, crash_everywhere
+from tests.support.blobs import checked_state
 
 
 async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> Workers:
@@ -158,3 +160,50 @@ async def test_an_operators_rerun_keeps_the_message_that_was_charged() -> None:
         await cluster.advance(10)
         await tasks.resolve(task.task_id, rerun=True)
         assert json.loads(await tasks.result(task.task_id)) == [1, 1]
+
+
+@pytest.mark.parametrize("limit", [{"max_journal_entries": 12}, {"max_journal_bytes": 8_000}])
+async def test_fetches_leave_the_whole_journal_to_steps(limit: dict[str, int]) -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def total(ctx: Context, count: int) -> int:
+        for _ in range(count):
+            (order,) = await ctx.client.topics.fetch("orders", "s")
+            await ctx.step(abs, order.offset)
+        return order.offset
+
+    async with LocalCluster() as cluster:
+        context = checked_state(cluster).ctx
+        context.limits = replace(context.limits, **limit)
+        await start(cluster, agent, *[b"x" * 500] * 30)
+        assert await (await total.submit(12)).result() == 12
+        with pytest.raises(TaskFailedError, match="journal"):
+            await (await total.submit(18)).result()
+
+
+@pytest.mark.parametrize("has_outcomes", [False, True])
+async def test_a_loop_outlives_the_recording_of_its_fetches(
+    monkeypatch: pytest.MonkeyPatch, has_outcomes: bool
+) -> None:
+    monkeypatch.setattr("agentnode.handler.fetches._MAX_ENTRIES", 2)
+    agent, seen = Agent(), set[int]()
+
+    @agent.task()
+    async def drain(ctx: Context) -> int:
+        while found := await ctx.client.topics.fetch("orders", "s"):
+            await ctx.step(abs, 1, key=f"step {found[0].offset * has_outcomes}")
+            seen.add(found[0].offset)
+            await ctx.client.topics.ack(found)
+        assert ctx.attempt > 1
+        return len(seen)
+
+    async with LocalCluster() as cluster:
+        await start(cluster, agent, *[b"x"] * 6)
+        handle = await drain.submit()
+        if has_outcomes:
+            with pytest.raises(TaskFailedError, match=r"ctx\.restart regularly"):
+                await handle.result()
+        else:
+            assert await handle.result() == 6
+        assert len(seen) == 6

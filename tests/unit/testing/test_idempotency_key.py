@@ -15,6 +15,7 @@ from agentnode.replay.history import History
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.slots import Address, Slot
 from coord.client import ClaimedTask, TaskFailedError
+from coord.rpc.server import ServerSettings
 from coord.testing import LocalCluster, crash_everywhere
 
 
@@ -103,7 +104,7 @@ def key_after(*offsets: int, submitted_unix_ms: int = 1_800_000_000_000) -> str:
 
 
 def test_every_release_derives_the_same_key() -> None:
-    assert key_after() == "30c4bb71-57b4-4f40-9647-1bc2e9ac6399"
+    assert key_after() == "17d1881d-bc97-4948-801f-a671431bc14a"
 
 
 def test_only_a_message_from_after_a_restore_changes_the_keys_of_a_turn() -> None:
@@ -143,3 +144,21 @@ async def test_a_failed_turn_keeps_its_key_for_a_retry_and_shares_it_with_no_oth
                 await cluster.advance(10)
     assert [name for name, _ in seen] == ["ann", "bob", "bob", "eve"]
     assert len(set(seen)) == len({key for _, key in seen}) == 3
+
+
+async def test_clusters_in_lockstep_differ_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    agent, keys = Agent(), list[str]()
+
+    @agent.task()
+    async def read(ctx: Context) -> str:
+        return await ctx.step(lambda: ctx.idempotency_key)
+
+    for name in ("east", "east", "west"):
+        monkeypatch.setattr(
+            "coord.testing.cluster.ServerSettings",
+            lambda _, *rest, name=name, **options: ServerSettings(name, *rest, **options),
+        )
+        async with LocalCluster() as cluster:
+            cluster.work(agent)
+            keys.append(await (await read.submit()).result())
+    assert keys[0] == keys[1] != keys[2]

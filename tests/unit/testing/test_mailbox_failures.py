@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, PermanentError, Retry, TaskContext
-from coord.client import CoordError, InvalidArgumentError, TaskFailedError, TaskState
+from agentnode import Agent, Context, PermanentError, Retry, TaskContext, WaitTimeoutError
+from coord.client import CoordError, InvalidArgumentError, TaskFailedError, TaskFilter, TaskState
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 
@@ -339,3 +339,207 @@ async def test_a_thousand_agents_fail_together(shop: Shop) -> None:
     await shop.cluster.advance(10)
     for name in names:
         assert (await shop.mailboxes.request(name, "jam")).json() == ["tea", "bad", "jam"]
+
+
+async def test_a_redrive_repeats_an_effect_only_on_request(shop: Shop) -> None:
+    await shop.send("bad", "paid", "tea")
+    shop.broken.clear()
+    await shop.cluster.client.queues.delete("default", force=True)
+    assert "with side effects" in (await shop.mailboxes.dead_letters("cart"))[1].error
+    with pytest.raises(InvalidArgumentError, match=r"dead letter 2 .*--repeat-effects"):
+        await shop.mailboxes.redrive("cart")
+    assert await shop.mailboxes.redrive("cart", [1]) == 1
+    assert (await shop.add("jam"), shop.charges) == (["tea", "bad", "jam"], ["paid"])
+    assert await shop.mailboxes.redrive("cart", repeat_effects=True) == 1
+    await shop.send()
+    assert shop.charges == ["paid", "paid"]
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+async def test_a_step_with_a_key_is_a_side_effect(cluster: LocalCluster, in_thread: bool) -> None:
+    agent, shop, keys = Agent(), Shop(cluster), list[str]()
+
+    @agent.mailbox("cart", retry=Retry(2, backoff_initial_ms=10))
+    async def cart(ctx: Context) -> None:
+        def pay() -> None:
+            keys.append(ctx.idempotency_key)
+            raise TimeoutError
+
+        async def pay_on_loop() -> None:
+            pay()
+
+        if await ctx.receive() == "pay":
+            await ctx.step(pay if in_thread else pay_on_loop)
+        ctx.restart()
+
+    cluster.work(agent)
+    await shop.send("pay", "tea")
+    for again in (shop.mailboxes.redrive("cart"), shop.tasks.retry(await shop.dead())):
+        with pytest.raises(InvalidArgumentError, match="--repeat-effects"):
+            await again
+    assert keys == [keys[0]] * 2
+    assert await shop.mailboxes.discard_dead_letters("cart") == 1
+
+
+async def test_a_message_that_is_still_invalid_stays_a_dead_letter(shop: Shop) -> None:
+    await shop.send("tea", {"not": "text"})
+    assert await shop.tasks.retry(await shop.dead()) is TaskState.READY
+    await shop.send()
+    assert await shop.add("slow") == ["tea", "slow"]
+    (letter,) = await shop.mailboxes.dead_letters("cart")
+    assert letter.json() == {"not": "text"}
+    assert "does not match" in letter.error
+
+
+async def test_a_message_with_an_id_fails_repeatedly_as_one_dead_letter(shop: Shop) -> None:
+    await shop.mailboxes.send("cart", "bad", message_id="a")
+    for _ in range(3):
+        await shop.send()
+        assert await shop.letters() == ["bad"]
+        await shop.mailboxes.redrive("cart")
+    await shop.send()
+    shop.broken.clear()
+    await shop.tasks.redrive("default")
+    assert await shop.add("jam") == ["bad", "jam"]
+
+
+async def test_an_older_instance_cannot_take_a_dead_letter_with_effects(shop: Shop) -> None:
+    agent, paid, can_pay = Agent(), list[int](), False
+
+    @agent.mailbox("till", queue="tills", retry=Retry(1))
+    async def till(ctx: Context) -> None:
+        cents = await ctx.receive(returns=int)
+        assert can_pay
+        await ctx.once(paid.append, cents, key="pay")
+        raise OSError
+
+    shop.cluster.work(agent)
+    await shop.mailboxes.send("till", 5)
+    await shop.send()
+    first, can_pay = await shop.dead(), True
+    await shop.mailboxes.redrive("till")
+    await shop.send()
+    await shop.tasks.retry(first)
+    await shop.send()
+    assert (paid, len(await shop.mailboxes.dead_letters("till"))) == ([5], 1)
+
+
+async def test_a_deletion_lets_a_pending_timeout_fire(cluster: LocalCluster) -> None:
+    agent, shop, flushed = Agent(), Shop(cluster), list[str]()
+
+    @agent.mailbox("cart")
+    async def cart(ctx: Context, items: tuple[str, ...] = ()) -> None:
+        try:
+            ctx.restart((*items, await ctx.receive(timeout_ms=5_000)))
+        except WaitTimeoutError:
+            flushed.extend(items)
+
+    cluster.work(agent)
+    await shop.send("tea")
+    await shop.mailboxes.delete("cart")
+    await cluster.advance(10)
+    assert flushed == ["tea"]
+
+
+async def test_long_journals_are_settled_in_separate_writes(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("coord.core.base.context._SCANNED_ENTRIES", 2)
+    agent, client = Agent(), cluster.client
+
+    @agent.mailbox("log", total_timeout_ms=10_000)
+    async def log(ctx: Context) -> None:
+        while True:
+            await ctx.receive()
+
+    async def letters(after_s: int = 1) -> list[int]:
+        await cluster.advance(after_s)
+        checked_state(cluster)
+        return [one.dead_letters for one in await client.mailboxes.list()]
+
+    for number in range(60):
+        await client.mailboxes.send(f"log/{number % 3}", number)
+    cluster.work(agent)
+    assert await letters(12) == [20] * 3
+    assert await client.tasks.redrive("default") == 3
+    assert await letters() == [0] * 3
+    for action, states, count in (("cancel", [], 20), ("retry", [TaskState.CANCELLED], 0)):
+        plan = await client.bulk.count(action, TaskFilter(queue="default", states=states))
+        assert {one.changed async for one in client.bulk.run_batches(plan)} == {1, 2, 3}
+        assert await letters() == [count] * 3
+    await client.queues.delete("default", force=True)
+    assert await letters() == [20] * 3
+
+
+async def test_saved_state_reaches_the_next_version_without_later_changes(
+    cluster: LocalCluster,
+) -> None:
+    def release(version: str) -> Agent:
+        agent = Agent(version=version)
+
+        @agent.mailbox("cart", retry=Retry(2, backoff_initial_ms=10))
+        async def cart(ctx: Context, items: list[str] | None = None) -> None:
+            items, message = items or [], await ctx.receive_message(returns=str)
+            items.append(message.value + version)
+            assert items[-1] != "bad1"
+            await ctx.reply(message, items)
+            ctx.restart(items)
+
+        return agent
+
+    shop = Shop(cluster)
+    async with cluster.work(release("1")):
+        await shop.send("tea", "bad")
+    cluster.work(release("2"))
+    await shop.mailboxes.redrive("cart")
+    assert await shop.add("jam") == ["tea1", "bad2", "jam2"]
+
+
+async def test_only_an_operator_redrives_or_discards() -> None:
+    async with LocalCluster(roles=["worker", "submitter"]) as cluster:
+        shop = Shop(cluster)
+
+        @shop.agent.task(retry=Retry(1))
+        async def call(ctx: Context, name: str) -> int:
+            return await getattr(ctx.client.mailboxes, name)("cart")
+
+        cluster.work(shop.agent)
+        await shop.send("tea", {"not": "text"})
+        await shop.tasks.retry(await shop.dead())
+        for name in ("redrive", "discard_dead_letters"):
+            with pytest.raises(TaskFailedError, match="PermissionDeniedError"):
+                await (await call.submit(name)).result()
+        assert await shop.add("jam") == ["tea", "jam"]
+        await cluster.client.auth.put_user("worker", ["operator"])
+        assert await (await call.submit("discard_dead_letters")).result() == 1
+
+
+async def test_only_a_caller_that_died_gets_the_late_reply(shop: Shop) -> None:
+    agent = Agent(queue="callers")
+
+    @agent.task(retry=Retry(2, backoff_initial_ms=10))
+    async def ask(ctx: Context) -> list[str]:
+        items = await ctx.request("cart", "bad")
+        await ctx.sleep(10)
+        return items
+
+    @agent.task()
+    async def cope(ctx: Context) -> object:
+        try:
+            return await ctx.request("cart", "worse")
+        except TaskFailedError:
+            await ctx.sleep(200_000)
+            return "gave up"
+
+    shop.cluster.work(agent)
+    died = await ask.submit()
+    with pytest.raises(TaskFailedError, match="no bad"):
+        await died.result()
+    coped = await cope.submit()
+    await shop.cluster.advance(100)
+    shop.broken.clear()
+    await shop.mailboxes.redrive("cart")
+    await shop.send()
+    await shop.tasks.retry(died.task_id)
+    assert [await died.result(), await coped.result()] == [["bad"], "gave up"]
+    assert await shop.add("jam") == ["bad", "worse", "jam"]

@@ -217,3 +217,36 @@ def test_a_subscriber_takes_one_value() -> None:
     for function in (lambda: None, lambda one, other: None):
         with pytest.raises(TypeError, match="must take the message's value"):
             Agent().subscribe("orders")(function)
+
+
+@pytest.mark.parametrize(("name", "expected"), [("bill@shop", [2]), ("audit", [1, 2])])
+async def test_a_namesake_in_another_queue_must_name_its_subscription(
+    cluster: LocalCluster, name: str, expected: list[int]
+) -> None:
+    (first, billed), (second, seen) = recorder(queue="shop"), recorder(queue="other")
+    async with cluster.work(first):
+        await cluster.advance(1)
+        with capture_logs() as logs:
+            cluster.work(second)
+            await publish(cluster, 1, key="a")
+            await cluster.advance(30)
+    await publish(cluster, 2, key="a")
+    await cluster.advance(30)
+    assert (billed, seen) == ([1], [])
+    assert str(logs).count("pass subscription='bill@shop'") == 1
+    named, seen = recorder(queue="third", subscription=name)
+    cluster.work(named)
+    await cluster.advance(30)
+    assert seen == expected
+
+
+async def test_expired_deliveries_keep_their_order(cluster: LocalCluster) -> None:
+    (agent, seen), topics = recorder(), cluster.client.topics
+    async with cluster.work(agent):
+        await cluster.advance(1)
+    await publish(cluster, 1, 2, 3, key="a")
+    assert await topics.fetch("orders", "bill", 10, wait_ms=None)
+    await cluster.advance(30)
+    cluster.work(agent, workers=3)
+    await cluster.advance(10)
+    assert seen == [1, 2, 3]

@@ -241,9 +241,10 @@ def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejecte
     if ctx.level >= 1 and name in tables.redrives:
         return being_redriven(command.queue)
     queue = tables.queues.edit(name)
-    serials = [serial for serial in islice(queue.dead, command.limit) if may_revive(tables, serial)]
+    dead = islice(queue.dead, command.limit)
+    serials = [one for one in dead if ctx.scans_left <= 0 or may_revive(ctx, tables, one)]
     at_once = ctx.limits.max_redriven_at_once
-    if ctx.level >= 1 and len(serials) > at_once:
+    if ctx.level >= 1 and len(serials) > (at_once if ctx.scans_left > 0 else 0):
         rest = Redrive(name, serials[0], serials[-1], ctx.revision)
         tables.redrives.insert(name, rest)
         go_on_redriving(ctx, tables, name, at_once)
@@ -299,6 +300,8 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
     queue.deleting = True
     ctx.next_revision()
     deleted = _cancel_some(ctx, tables, queue, command.limit)
+    if ctx.scans_left <= 0 and queue.unfinished:
+        return QueueDeleted(deleted, kept_tasks(queue), ctx.revision)
     deleted += _forget_ended(ctx, tables, queue, command.limit - deleted)
     deleted += _forget_completed(ctx, tables, queue, command.limit - deleted)
     remove_span(ctx, tables, span_of(name), command.limit - deleted)
@@ -324,7 +327,9 @@ def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -
     serials += islice(queue.suspended, at_most - len(serials))
     if len(serials) < at_most and queue.claimed:
         serials += sorted(queue.claimed)[: at_most - len(serials)]
-    for serial in serials:
+    for done, serial in enumerate(serials):
+        if done and ctx.scans_left <= 0:
+            return done
         task = tables.tasks.edit(serial)
         note_cause(ctx, task, Cause.QUEUE_DELETED)
         cancel(ctx, tables, queue, task)

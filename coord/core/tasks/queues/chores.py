@@ -49,10 +49,11 @@ def _go_on_with_redrives(ctx: Context, tables: TaskTables, max_tasks: int) -> in
     return done
 
 
-def may_revive(tables: TaskTables, serial: int) -> bool:
+def may_revive(ctx: Context, tables: TaskTables, serial: int) -> bool:
     """Return whether a dead task can return to its queue: its workflow, if it has one, must still
     wait for it, and a mailbox agent must not repeat its effects."""
     task = tables.tasks[serial]
+    tables.mail.hooks.count_check(ctx, task)
     return (tables.mail.hooks if task.flow is None else tables.flows).check_retry(task) is None
 
 
@@ -69,7 +70,10 @@ def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int
     span = queue.dead.between(rest.next_serial, rest.last_serial, (True, True))
     serials = list(islice(span, max_tasks))
     for serial in serials:
-        if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(tables, serial):
+        if ctx.scans_left <= 0:
+            rest.next_serial = serial
+            return max_tasks
+        if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(ctx, tables, serial):
             revive(ctx, tables, queue, tables.tasks.edit(serial))
     if len(serials) < max_tasks or serials[-1] == rest.last_serial:
         tables.redrives.remove(name)

@@ -90,8 +90,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "redrive-takes-tasks-that-died-later",
         "coord/core/tasks/queues/chores.py",
-        "if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(tables, serial):",
-        "if may_revive(tables, serial):",
+        "if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(ctx, tables, serial):",
+        "if may_revive(ctx, tables, serial):",
         "tests/unit/core/test_chores.py",
     ),
     mutant(
