@@ -274,3 +274,16 @@ async def test_the_dashboard_leads_from_a_blocked_task_to_a_decision():
         assert outcome["message"].startswith("Resolved 2 tasks. 1 failed")
         assert await parked(client) == [newcomer]
         assert await discarded(client, others[0]) == []
+
+
+async def test_the_overview_and_the_list_of_runs_show_that_a_task_is_parked():
+    async with dashboard() as d, worker() as client:
+        task_id = await parked_run(client)
+        assert task_id in (await d.get((await d.get("/")).link("Parked tasks"))).text
+        runs = await d.get("runs")
+        assert "parked" in runs.texts("td")
+        assert REASON in runs.text
+
+        await client.tasks.resolve(task_id, keep=True)
+        assert "parked" not in (await d.get("/")).text
+        assert "parked" not in (await d.get("runs")).texts("td")

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from coord.client import ActivityPoint, ClusterStatus, MemberStatus, QueueInfo
+from coord.client import ActivityPoint, ClusterStatus, MemberStatus, QueueInfo, TaskState
 from coord.web.dashboard.charts import Series, chart, short
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
@@ -17,6 +17,7 @@ section = Section()
 _WINDOWS: Final = {"5m": 300_000, "15m": 900_000, "1h": 3_600_000}
 _RECENT_MS: Final = 60_000
 _SHOWN_QUEUES: Final = 5
+_SEARCHED_TASKS: Final = 2_000
 _CERTIFICATE_WARNING_MS: Final = 14 * 86_400_000
 _ALARMS: Final = {
     "DISK_FULL": "its disk is full. Free some space",
@@ -48,6 +49,7 @@ async def overview(visit: Visit) -> dict[str, object]:
         "window_ms": _WINDOWS[window],
         "windows": [(one, visit.url("overview", window=one), one == window) for one in _WINDOWS],
         "work": None,
+        "has_parked": False,
         "activity": None,
     }
     if status is not None and not status.leader:  # the other reads would wait for one
@@ -57,6 +59,7 @@ async def overview(visit: Visit) -> dict[str, object]:
     )
     if queues is not None:
         context["work"] = _work(queues)
+        context["has_parked"] = await _has_parked(visit, sum(one.ready for one in queues))
     if points:
         context["activity"] = _activity(points, _WINDOWS[window])
     return context
@@ -101,6 +104,17 @@ def _node_alarms(node: MemberStatus, now_ms: int) -> Iterator[Alarm]:
 
 def _lag(status: ClusterStatus, node: MemberStatus) -> int:
     return max(0, max(one.commit_index for one in status.members) - node.applied_index)
+
+
+async def _has_parked(visit: Visit, ready: int) -> bool:
+    """Look for a parked task. A large backlog is only sampled, because the page refreshes often."""
+    if not ready:
+        return False
+    search_all = ready <= _SEARCHED_TASKS
+    page = await optional(
+        visit.client.tasks.search("", [TaskState.READY], parked=search_all, limit=20)
+    )
+    return page is not None and any(one.parked for one in page.tasks)
 
 
 def _work(queues: Sequence[QueueInfo]) -> dict[str, object]:

@@ -30,6 +30,7 @@ class _Row(NamedTuple):
     attempt: int = 0
     progress: tuple[int, int] | None = None
     note: str = ""
+    parked: bool = False
 
 
 class _Listing(NamedTuple):
@@ -83,11 +84,12 @@ async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
             str(task.state),
             task.submitted_unix_ms,
             task.finished_unix_ms if task.finished else 0,
-            task.last_error,
+            task.parked or task.last_error,
             task.labels,
             task.queue,
             task.attempt,
             note=_whereabouts(task.workflow_id, task.worker),
+            parked=bool(task.parked),
         )
         for task in page.tasks
     ]
