@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated, Any, Final
 
@@ -14,9 +15,8 @@ from coord.cli.output import Column, Output, bytes_cell, bytes_json, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
-from coord.client import TaskApproval
+from coord.client import Client, CoordError, TaskApproval
 from coord.terminal.options import whole
-from coord.terminal.text import gist
 
 _ROW: Final = (
     "task",
@@ -85,9 +85,19 @@ async def approvals(
     show_age(allowed)
 
 
+async def warn_if_approval(client: Client, task_id: str, signal: str) -> None:
+    """Warn if a signal was probably meant to decide the pending approval of the same name."""
+    with suppress(CoordError):  # the signal is sent, and its sender may lack the right to read
+        if any(one.name == signal for one in await client.tasks.approvals(task_id)):
+            note(
+                f"approval {signal!r} is still pending, because a signal cannot decide it;"
+                " use `coord task approve` or `coord task reject`"
+            )
+
+
 def approval_table(out: Output, found: Sequence[TaskApproval]) -> None:
     """Print a line for each request."""
-    rows = [(*_facts(one).values(), gist(one.summary)) for one in found]
+    rows = [(*_facts(one).values(), " ".join(one.summary.split())) for one in found]
     out.table(_ROW, rows, "no pending approvals")
 
 

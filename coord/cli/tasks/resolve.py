@@ -63,7 +63,11 @@ async def resolve(
     Name the tasks, or select them with --type, --queue or --all. The command shows what would
     happen and asks for confirmation."""
     if keep == rerun:
-        raise CommandError("pass either --keep or --rerun", USAGE)
+        raise CommandError(
+            "pass either --keep or --rerun: --keep continues with the recorded outcomes, and"
+            " --rerun repeats the changed steps and asks for approval again",
+            USAGE,
+        )
     has_scope = everywhere or queue is not None or kind is not None
     if task_ids and (has_scope or label or since is not None or until is not None):
         raise CommandError("pass either task ids or filters, not both", USAGE)

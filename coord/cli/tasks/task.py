@@ -11,7 +11,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.cli.tasks.approvals import approvals, approve, reject
+from coord.cli.tasks.approvals import approvals, approve, reject, warn_if_approval
 from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
 from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
@@ -178,6 +178,8 @@ async def signal(
         woken = await client.tasks.signal(
             task_id, name, json_argument(value, "--value") or b"null", signal_id=signal_id
         )
+        if not woken:
+            await warn_if_approval(client, task_id, name)
     if cli.out.is_json:
         cli.out.json({"task_id": task_id, "signal": name, "woken": woken})
     else:

@@ -18,6 +18,7 @@ from coord.client import (
     TaskState,
 )
 from coord.client.mailboxes.types import MAILBOX_LABEL
+from coord.client.tasks.approvals import APPROVAL_SIGNAL
 
 T = TypeVar("T")
 
@@ -78,14 +79,17 @@ async def for_each(
 def consequences(change: RunChange, *, rerun: bool) -> list[str]:
     """Return what a decision does to a run, in one line for each entry or signal."""
     if rerun:
-        lines = [f"discard {_named(one)}" for one in change.discards]
+        lines = [_discarding(one) for one in change.discards]
         lines += [f"discard unread signals named {name}" for name in change.signals]
         return lines + [
             f"pass {_named(one)}: it is not undone, and a changed call without a key can repeat it"
             for one in change.passes
         ] or ["run the new calls"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
-    lines += [f"a later changed call gets the outcome of {_named(one)}" for one in change.later]
+    lines += [
+        f"if a later call has changed too, it gets the outcome of {_named(one)}"
+        for one in change.later
+    ]
     return lines or ["continue with the recorded outcomes"]
 
 
@@ -96,6 +100,12 @@ def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:
         lines = [one.reason, *consequences(one, rerun=False), *consequences(one, rerun=True)]
         groups.setdefault(_ARGUMENTS_HASH.sub("", "\n".join(lines)), []).append(one)
     return list(groups.values())
+
+
+def _discarding(entry: JournalEntry) -> str:
+    if entry.signal.startswith(APPROVAL_SIGNAL):
+        return f"discard {_named(entry)}: the approval needs a new decision"
+    return f"discard {_named(entry)}"
 
 
 def _named(entry: JournalEntry) -> str:

@@ -66,7 +66,7 @@ def _approval(values: Values) -> str:
 def _not_pending(values: Values) -> str:
     return (
         f"{_approval(values)} is not pending: {_NOT_PENDING[values['why']]}."
-        f" `coord task approvals {values['task_id']}` shows what is"
+        f" `coord task approvals {values['task_id']}` lists the pending ones"
     )
 
 

@@ -401,12 +401,12 @@ def test_signals(cli: Cli) -> None:
     cli.client.replies["tasks.signal"] = True
     assert cli("task", "signal", "t1", "go").out == "t1 resumes\n"
     assert cli.client.calls[-1] == ("tasks.signal", ("t1", "go", b"null"), {"signal_id": ""})
-    cli.client.replies["tasks.signal"] = False
+    cli.client.replies |= {"tasks.signal": False, "tasks.approvals": []}
     assert cli("task", "signal", "t1", "go", "--value", "yes").out == "t1 has the signal\n"
-    assert cli.client.calls[-1][1] == ("t1", "go", b'"yes"')
+    assert cli.client.calls[-2][1] == ("t1", "go", b'"yes"')
     given = cli("task", "signal", "t1", "go", "--value", '{"by": 1}', "--id", "a", "-o", "json")
     assert given.json == {"task_id": "t1", "signal": "go", "woken": False}
-    assert cli.client.calls[-1] == ("tasks.signal", ("t1", "go", b'{"by": 1}'), {"signal_id": "a"})
+    assert cli.client.calls[-2] == ("tasks.signal", ("t1", "go", b'{"by": 1}'), {"signal_id": "a"})
     mistaken = cli("task", "signal", "t1", "go", "--value", '{"by": on}')
     assert (mistaken.code, mistaken.out) == (2, "")
     assert mistaken.err.startswith("error: --value looks like JSON but is invalid: ")
