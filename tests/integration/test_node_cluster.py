@@ -12,6 +12,7 @@ from typing import Any
 import grpc.aio
 import pytest
 
+from coord.client import Client, TaskSpec
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import Node
 from coord.pb import cluster_pb2, common_pb2, lock_pb2, task_pb2
@@ -252,3 +253,34 @@ async def test_a_long_poll_through_a_follower_survives_a_hand_over(cluster: Clus
 
 def _parked(cluster: Cluster, node_id: str) -> Callable[[], bool]:
     return lambda: cluster.nodes[node_id].server.claim_queue.parked == 1
+
+
+@pytest.mark.slow
+async def test_all_nodes_evict_the_same_failed_runs(cluster: Cluster) -> None:
+    def machines() -> list[Any]:
+        return [node.server.state_machine.machine for node in cluster.nodes.values()]
+
+    def extensions() -> Any:
+        return machines()[0].state.task_tables.extensions
+
+    endpoints = [node.config.listen for node in cluster.nodes.values()]
+    async with Client(endpoints, session_ttl_ms=86_400_000) as client:
+        for size, count in ((900, 380), (40_000, 20)):
+            await client.tasks.submit_many([TaskSpec("q", bytes(size), total_timeout_ms=1)] * count)
+        await eventually(lambda: all(one.finished for one in machines()[0].state.tasks.values()))
+        first = await cluster.wait_for_leader()
+        clock = cluster.nodes[first].server.clock
+        clock.on_applied(clock.stamp_ms() + 7_200_000)
+        await client.queues.configure("q", quota_tasks=400)
+        await eventually(lambda: extensions().rows.size == 400)
+        await client.tasks.submit_many([TaskSpec("q")] * 10)
+        await cluster.stop(first)
+        await client.cluster.set_quota(1 << 20)
+        await client.cluster.set_disk_quota(1 << 20)
+        for size, count in [(900, 95), (40_000, 5)] * 3:
+            await client.tasks.submit_many([TaskSpec("new", bytes(size))] * count)
+        await eventually(lambda: set(extensions().evictions) == {"queue", "memory", "disk"})
+    await cluster.start(first)
+    await eventually(lambda: len({one.digest() for one in machines()}) == 1, 20)
+    assert extensions().evictions["queue"] == 10
+    assert extensions().rows.size > 0

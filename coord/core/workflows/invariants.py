@@ -239,6 +239,8 @@ def _check_derived(tables: FlowTables) -> None:
         invariant(stored.needed == len(needed), "definitions that start this one", stored.digest)
         is_used = not stored.deleted or stored.instances + stored.needed > 0
         invariant(is_used, "a deleted definition goes with its last user", stored.digest)
+    live = sum([not one.deleted for one in tables.definitions.values()])
+    invariant(tables.live_definitions == live, "count of definitions", live)
 
 
 class Marks(NamedTuple):

@@ -356,6 +356,23 @@ async def test_limits_on_counts_evict(cluster: LocalCluster) -> None:
     assert evictions(cluster) == {"workflow_count": 1, "task_count": 7}
 
 
+@pytest.mark.usefixtures("_restored_twin")
+async def test_a_failed_run_does_not_use_up_the_limit_on_definitions(cluster: LocalCluster) -> None:
+    workflows, ctx = cluster.client.workflows, state_of(cluster).ctx
+    run = await report.start(1)
+    await work_then_wait(cluster, hours=25)
+    ctx.limits = replace(ctx.limits, max_definitions=1)
+    other = {"name": "other", "nodes": {"a": {"queue": "q"}}}
+    assert await is_over_quota(workflows.put(other))
+    await workflows.delete_definition((await workflows.get_definition("report")).digest)
+    await workflows.put(other)
+    assert await is_over_quota(report.start(1))
+    outage.clear()
+    await run.redrive()
+    cluster.work(agent)
+    assert await run.result() == 1
+
+
 async def test_old_failed_runs_do_not_block_the_deletion_of_queues(cluster: LocalCluster) -> None:
     await research.submit(1)
     await report.start(1)

@@ -27,6 +27,7 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
         if not stored.deleted:
             name = (stored.namespace, stored.definition.name)
             tables.versions.setdefault(name, []).append(stored.digest)
+            tables.live_definitions += 1
     for stored in by_version:
         need_children(tables, stored, 1)
         tables.tally.add_definition((stored.namespace, stored.definition.name))

@@ -18,6 +18,7 @@ from coord.core.base.request import Done
 from coord.core.domain import CommandSpec, always, under_way
 from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
+from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.workflows import legacy
 from coord.core.workflows.definitions.model import Definition, digests_of, queues_of
 from coord.core.workflows.definitions.validation import check_definition
@@ -91,6 +92,12 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
     for digest in sorted(digests_of(command.definition.nodes)):
         if find_definition(tables, ctx.namespace, digest) is None:
             return definition_not_found(digest)
+    # From level 9 on, deleted definitions do not count, because failed runs keep them for weeks.
+    counts_deleted = ctx.level < EXTENSIONS_LEVEL and stored is None
+    limit = ctx.limits.max_definitions
+    if (len(tables.definitions) if counts_deleted else tables.live_definitions) >= limit:
+        return limit_exceeded("definitions", limit)
+    tables.live_definitions += 1
     digests = tables.versions.get(name, [])
     version = tables.definitions[ctx.namespace, digests[-1]].version + 1 if digests else 1
     if stored is not None:
@@ -98,9 +105,6 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
         stored.deleted, stored.version = False, version
         stored.create_revision, stored.create_wall_ms = ctx.next_revision(), ctx.wall_ms
     else:
-        limit = ctx.limits.max_definitions
-        if len(tables.definitions) >= limit:
-            return limit_exceeded("definitions", limit)
         revision, source = ctx.next_revision(), command.source
         stored = Stored(*key, version, source, command.definition, revision, ctx.wall_ms)
         tables.definitions.insert(key, stored)
@@ -165,6 +169,7 @@ def _delete(ctx: Context, tables: FlowTables, command: DeleteDefinition) -> Reje
         del tables.versions[name]
     stored = tables.definitions.edit(key)
     stored.deleted = True
+    tables.live_definitions -= 1
     drop_if_unused(tables, stored)
     return Done(ctx.next_revision())
 

@@ -93,6 +93,7 @@ class FlowTables:
         "left",
         "lines",
         "lists",
+        "live_definitions",
         "locks",
         "nodes",
         "outcomes",
@@ -153,6 +154,7 @@ class FlowTables:
         self.by_name: ShardedDict[Name, int] = ShardedDict()  # the serials of workflows
         self.attributes = AttributeIndex()
         self.tally = Tally()
+        self.live_definitions = 0  # that are not deleted
         self.versions: dict[Name, list[str]] = {}  # digests by name of the definition, newest last
         self.halted: set[int] = set()  # workflows whose ready tasks nobody gets
         self.lines: Lines[LineName] = Lines()  # see `coord.core.workflows.lifecycle.keys`
