@@ -33,7 +33,6 @@ class Attempt(Protocol):
     """An attempt that runs in a handler process."""
 
     held: HeldTask
-    is_waiting: bool  # it has lent its slot
     is_stuck: bool  # it ignores its cancellation
 
     def take(self, message: dict[str, Any]) -> None: ...
@@ -50,6 +49,7 @@ class HandlerProcess:
         self.has_ended = False
         self._attempts: dict[int, Attempt] = {}
         self._process: Process | None = None
+        self._group = 0
         self._writer: asyncio.StreamWriter | None = None
         self._leases: LeaseFeed | None = None
         self._unsent: list[bytes] = []
@@ -68,8 +68,8 @@ class HandlerProcess:
         return len(self._attempts)
 
     @property
-    def is_waiting(self) -> bool:
-        return all(one.is_waiting for one in self._attempts.values())
+    def task_ids(self) -> list[str]:
+        return [one.held.claim.task_id for one in self._attempts.values()]
 
     def add(self, attempt: Attempt) -> None:
         self._attempts[attempt.held.claim.fencing_token] = attempt
@@ -104,9 +104,10 @@ class HandlerProcess:
     def _kill(self) -> None:
         """Kill the process, and everything it has started that stayed in its group."""
         self.has_ended = True
-        if self._process is not None and self._process.returncode is None:
+        group, self._group = self._group, 0  # only once, because the ID may be reused later
+        if group:
             with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._process.pid, signal.SIGKILL)
+                os.killpg(group, signal.SIGKILL)
 
     def _feed(self) -> None:
         renewed, self._renewed = self._renewed, []
@@ -144,10 +145,12 @@ class HandlerProcess:
                 cwd=folder,
             )
         stack.callback(own_groups().remove, own_groups().add(Kind.HANDLERS, self._process.pid))
+        self._group = self._process.pid
         stack.callback(self._kill)
         identity.hand_over(self._process)
         self._leases = LeaseFeed(feed)
-        link = socket.socket(fileno=ours.detach())  # the transport closes it
+        stack.callback(asyncio.create_task(_hang_up_at_exit(self._process, ours)).cancel)
+        link = ours.dup()  # the transport closes it
         reader, self._writer = await asyncio.open_connection(sock=link, limit=MAX_LINE_BYTES)
         stack.callback(self._writer.close)
         self._writer.write(b"".join(self._unsent))
@@ -174,3 +177,10 @@ class HandlerProcess:
                     self._how_it_ended = "was killed because its event loop was blocked"
                     break
         self._kill()
+
+
+async def _hang_up_at_exit(process: Process, link: socket.socket) -> None:
+    """End the input from a process that has exited. Its forked children keep the socket open."""
+    await process.wait()
+    with contextlib.suppress(OSError):
+        link.shutdown(socket.SHUT_RD)

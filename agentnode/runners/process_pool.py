@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.held import HeldTask
-from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
+from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Stopped, Suspended, Unhandled
 from agentnode.base.ports import Charges, CoordError
 from agentnode.base.tracing import claim_for_subprocess
 from agentnode.handler.context import ContextServices
@@ -83,6 +83,8 @@ class IsolatingRunner(RegistryRunner):
             return Unhandled(why, delay_ms=self._quarantine.retry_delay_ms())
         ending = await _Apart(held, services, process, self._kill_after_s).run()
         if not isinstance(ending, _Crash):
+            if isinstance(ending, Done | Restarted | Suspended):
+                self._quarantine.survived(task_id)
             return ending
         self._quarantine.crashed(task_id, ending.group_size)
         if ending.group_size > 1:
@@ -106,7 +108,7 @@ class _Apart:
         kill_after_s: float,
     ) -> None:
         self.held = held
-        self.is_waiting = self.is_stuck = False
+        self.is_stuck = False
         self._services = services
         self._process = process
         self._kill_after_s = kill_after_s
@@ -153,10 +155,9 @@ class _Apart:
             self.held.spending.adopt(Charges(**message["charges"]))
             self._services.leases.reported(self.held)
         elif message.get("lend"):
-            self.is_waiting, is_alone = True, self._process.load == 1
+            is_alone = self._process.load == 1
             self._lending.enter_context(self._services.lend_slot(self.held, process=is_alone))
         elif "lend" in message:
-            self.is_waiting = False
             self._lending.close()
         elif "report" in message:
             checkpoint, progress = message["report"]

@@ -15,7 +15,10 @@ from coord.client import ClaimedTask
 class Process:
     ends_s: dict[str, float] = field(default_factory=dict)
     has_ended: bool = False
-    is_waiting: bool = False
+
+    @property
+    def task_ids(self) -> list[str]:
+        return list(self.ends_s)
 
     @property
     def load(self) -> int:
@@ -69,11 +72,42 @@ def test_exactly_the_poison_tasks_are_blamed(now_s, seed, count, poisons, work_s
     assert blamed == poison
 
 
-@pytest.mark.parametrize("is_waiting", [False, True])
-def test_a_full_pool_grows_only_to_prevent_a_deadlock(now_s, is_waiting: bool) -> None:
-    quarantine = Quarantine(lambda: Process(is_waiting=is_waiting))
-    for parent in map(str, range(MAX_POOL_SIZE)):
-        quarantine.crashed(parent, 2)
-        quarantine.place(parent).ends_s[parent] = float("inf")
+@pytest.mark.parametrize("seed", range(3))
+def test_tasks_that_never_finish_starve_no_other(now_s, seed: int) -> None:
+    rng, quarantine, pool, blamed = random.Random(seed), Quarantine(Process), {}, set()
+    ready = [str(number) for number in range(200)]
+    poison = set(ready[:8])
+    while ready:
+        claimed, ready = rng.sample(ready, len(ready)), []
+        for task in claimed:
+            if process := quarantine.place(task):
+                process.ends_s[task], pool[process] = float("inf"), None
+            else:
+                ready.append(task)
+        now_s[0] += 3
+        assert now_s[0] < 3_600
+        assert len(pool) <= MAX_POOL_SIZE + 1
+        for one in [one for one in pool if poison & one.ends_s.keys()]:
+            one.has_ended = True
+            del pool[one]
+            for task in one.ends_s:
+                quarantine.crashed(task, one.load)
+                (blamed.add if one.load == 1 else ready.append)(task)
+    assert blamed == poison
+
+
+def test_a_full_pool_delays_only_tasks_whose_process_has_crashed(now_s) -> None:
+    quarantine = Quarantine(Process)
+    for task in map(str, range(MAX_POOL_SIZE)):
         now_s[0] += STALL_S
-    assert (quarantine.place("child") is not None) is is_waiting
+        quarantine.crashed(task, 2)
+        quarantine.place(task).ends_s[task] = float("inf")
+    shared = quarantine.place("unlucky")
+    shared.ends_s["unlucky"] = float("inf")
+    for task in ("agent", "child"):
+        quarantine.crashed(task, 2)
+        assert quarantine.place(task) is None
+    quarantine.survived("agent")
+    assert quarantine.place("agent") is shared
+    now_s[0] += STALL_S
+    assert quarantine.place("child").task_ids == ["0"]
