@@ -14,6 +14,7 @@ import socket
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Annotated, NoReturn
 
@@ -25,6 +26,7 @@ from agentnode.base.tracing import start_export
 from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.errors import ClusterUnreachableError, LoadError, WorkerRefusedError
 from agentnode.process.app import serve
+from agentnode.process.release import release_tasks
 from agentnode.process.reload import changes
 from agentnode.process.supervisor import Supervisor
 from agentnode.runners.command import ExecRunner
@@ -480,7 +482,9 @@ async def _supervise(name: str, process: Process, watched: Sequence[str] = ()) -
             host, _, port = process.metrics_listen.rpartition(":")
             options += ["--metrics-listen", f"{host}:{int(port) + index}"]
         commands.append([*common, *with_options(arguments, options)])
-    return await Supervisor(commands, changes=changes(watched) if watched else None).run()
+    release = partial(release_tasks, process.endpoints, process.origin)
+    edits = changes(watched) if watched else None
+    return await Supervisor(commands, changes=edits, release=release).run()
 
 
 def without_token(arguments: Sequence[str]) -> tuple[list[str], str]:

@@ -1,10 +1,12 @@
 """The process groups that a worker has started: handler processes and commands.
 
 The worker records them in an unnamed file, which its keeper reads after the worker has died. Unlike
-a message, a record cannot be stuck in the worker's buffers at that moment."""
+a message, a record cannot be stuck in the worker's buffers at that moment. A supervisor provides
+the file itself, so that it can take over from a keeper that dies with its worker."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import heapq
 import os
@@ -13,6 +15,8 @@ import tempfile
 from enum import IntEnum
 from typing import Final
 
+_VARIABLE: Final = "_AGENTNODE_GROUPS"
+_HEADER: Final = struct.Struct("QQ")  # the worker's session (0 if none), and its TTL in ms
 _RECORD: Final = struct.Struct("ii")  # kind (0 in a free record), ID of the group's leader
 
 
@@ -21,19 +25,37 @@ class Kind(IntEnum):
 
     HANDLERS = 1
     COMMAND = 2
+    KEEPER = 3
+
+
+def new_file() -> int:
+    """Return the descriptor of an empty file for a table."""
+    if hasattr(os, "memfd_create"):  # needs no writable directory
+        return os.memfd_create("process-groups")
+    fd, path = tempfile.mkstemp()
+    os.unlink(path)
+    return fd
+
+
+def variables_for(fd: int) -> dict[str, str]:
+    """Return the environment variables that make a child keep its table in this inherited file."""
+    return {_VARIABLE: f"{os.getpid()}:{fd}:{os.fstat(fd).st_ino}"}
 
 
 class GroupTable:
     """The worker's side of the file."""
 
-    def __init__(self) -> None:
-        if hasattr(os, "memfd_create"):  # needs no writable directory
-            self.fd = os.memfd_create("process-groups")
-        else:
-            self.fd, path = tempfile.mkstemp()
-            os.unlink(path)
+    def __init__(self, fd: int) -> None:
+        os.ftruncate(fd, 0)  # a worker that restarts itself inherits its old table
+        self.fd = fd
+        self._session = (0, 0)
         self._free: list[int] = []
         self._size = 0
+
+    def set_session(self, session: tuple[int, int]) -> None:
+        if session != self._session:
+            self._session = session
+            os.pwrite(self.fd, _HEADER.pack(*session), 0)
 
     def add(self, kind: Kind, pid: int = 0) -> int:
         """Record a group, and return its index. Without a `pid`, the group is about to start."""
@@ -43,7 +65,7 @@ class GroupTable:
         return index
 
     def update(self, index: int, kind: int, pid: int) -> None:
-        os.pwrite(self.fd, _RECORD.pack(kind, pid), index * _RECORD.size)
+        os.pwrite(self.fd, _RECORD.pack(kind, pid), _HEADER.size + index * _RECORD.size)
 
     def remove(self, index: int) -> None:
         self.update(index, 0, 0)
@@ -53,10 +75,19 @@ class GroupTable:
 @functools.cache
 def own_groups() -> GroupTable:
     """Return the table of this process."""
-    return GroupTable()
+    with contextlib.suppress(OSError, ValueError):
+        parent, fd, inode = map(int, os.environ.get(_VARIABLE, "").split(":"))
+        if (parent, inode) == (os.getppid(), os.fstat(fd).st_ino):
+            return GroupTable(fd)
+    return GroupTable(new_file())
+
+
+def read_session(fd: int) -> tuple[int, int]:
+    """Return the ID of the worker's session, or 0, and its TTL in ms."""
+    return _HEADER.unpack(os.pread(fd, _HEADER.size, 0) or bytes(_HEADER.size))
 
 
 def read_groups(fd: int) -> dict[int, Kind]:
     """Return the recorded groups by ID. ID 0 means that a group was being started."""
-    records = _RECORD.iter_unpack(os.pread(fd, os.fstat(fd).st_size, 0))
+    records = _RECORD.iter_unpack(os.pread(fd, os.fstat(fd).st_size, _HEADER.size))
     return {pid: Kind(kind) for kind, pid in records if kind}

@@ -10,26 +10,31 @@ In development, the supervisor also starts them again when their sources have ch
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
 import structlog
 
 from agentnode.base.exit_status import how_it_ended
+from agentnode.base.process_groups import new_file, variables_for
 
 EXIT_OK = 0
 EXIT_USAGE = 2
+_LAST_RELEASES_S = 2.0
 
 
 class Supervisor:
     """A supervisor that keeps one process running for each command line. `run` returns the exit
-    code. `changes` yields the names of changed sources."""
+    code. `changes` yields the names of changed sources. `release` receives the ID of a process
+    that has ended, and the file with its process groups."""
 
     def __init__(
         self,
         commands: Sequence[Sequence[str]],
         *,
         changes: AsyncGenerator[str] | None = None,
+        release: Callable[[int, int], Awaitable[None]] | None = None,
         backoff_first_ms: int = 500,
         backoff_max_ms: int = 30_000,
         healthy_after_ms: int = 60_000,
@@ -39,6 +44,8 @@ class Supervisor:
         self._backoff_max_s = backoff_max_ms / 1000
         self._healthy_after_s = healthy_after_ms / 1000
         self._changes = changes
+        self._release = release
+        self._releases: set[asyncio.Task[None]] = set()
         self._changed = asyncio.Event()  # by then, another one has taken its place
         self._stopping = asyncio.Event()
         self._children: dict[int, asyncio.subprocess.Process] = {}
@@ -65,8 +72,11 @@ class Supervisor:
             async with asyncio.TaskGroup() as group:
                 for index, command in enumerate(self._commands):
                     group.create_task(self._keep(index, command))
+            if self._releases:  # a container ends with this process, and its keepers with it
+                await asyncio.wait(self._releases, timeout=_LAST_RELEASES_S)
         finally:
-            reloading.cancel()
+            for task in (reloading, *self._releases):
+                task.cancel()
             for number in numbers:
                 loop.remove_signal_handler(number)
         return EXIT_USAGE if self._usage_error else EXIT_OK
@@ -98,10 +108,15 @@ class Supervisor:
             backoff_s = min(backoff_s * 2, self._backoff_max_s)
 
     async def _run_once(self, index: int, command: Sequence[str], changed: asyncio.Event) -> int:
+        groups_fd = new_file()
         # The child gets its own group, so that Ctrl-C in a terminal reaches it through this process
         # only.
         child = await asyncio.create_subprocess_exec(
-            *command, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
+            *command,
+            stdin=asyncio.subprocess.DEVNULL,
+            start_new_session=True,
+            pass_fds=[groups_fd],
+            env={**os.environ, **variables_for(groups_fd)},
         )
         self._children[index] = child
         self._log.info("worker process started", pid=child.pid)
@@ -109,7 +124,18 @@ class Supervisor:
             child.send_signal(signal.SIGTERM)
         elif changed.is_set():  # while it was being started, so it may have read the old sources
             _end_at_once(child)
-        return await child.wait()
+        code = await child.wait()
+        releasing = asyncio.create_task(self._clean_up(child.pid, groups_fd))
+        self._releases.add(releasing)
+        releasing.add_done_callback(self._releases.discard)
+        return code
+
+    async def _clean_up(self, pid: int, groups_fd: int) -> None:
+        try:
+            if self._release is not None:
+                await self._release(pid, groups_fd)
+        finally:
+            os.close(groups_fd)
 
     async def _pause(self, changed: asyncio.Event, seconds: float | None = None) -> None:
         """Wait for so long, or until the sources have changed or the supervisor is stopped."""

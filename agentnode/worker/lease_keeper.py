@@ -136,6 +136,7 @@ class Keeper:
         the leases expire as usual."""
         self._link.read()
         groups = read_groups(groups_fd)
+        groups.pop(os.getpid(), None)
         if not self._session_id or 0 in groups:
             return
         with contextlib.suppress(CoordError, TimeoutError):

@@ -21,7 +21,7 @@ import structlog
 
 from agentnode.base import identity
 from agentnode.base.held import HeldTask
-from agentnode.base.process_groups import own_groups
+from agentnode.base.process_groups import Kind, own_groups
 from agentnode.runners.quarantine import is_suspect
 from agentnode.worker.keeper_link import Link, Standing
 
@@ -66,14 +66,18 @@ class KeeperProcess:
         """Keep a keeper running, until cancelled."""
         self._listener = listener
         self._loop = asyncio.get_running_loop(), threading.get_ident()
-        while True:
-            with contextlib.suppress(OSError):
-                await self._run_once()
-            self._log.warning("the lease keeper exited; restarting it")
-            await asyncio.sleep(_RESTART_S)
+        try:
+            while True:
+                with contextlib.suppress(OSError):
+                    await self._run_once()
+                self._log.warning("the lease keeper exited; restarting it")
+                await asyncio.sleep(_RESTART_S)
+        finally:
+            own_groups().set_session((0, 0))  # the worker closes it
 
     def hold(self, held: HeldTask) -> None:
         """Tell the keeper to keep this lease."""
+        own_groups().set_session(self._session())
         self._held[held.key] = self._hold[held.key] = held
         self._flush_soon()
 
@@ -122,6 +126,7 @@ class KeeperProcess:
                     pass_fds=fds,
                     start_new_session=True,
                 )
+            stack.callback(own_groups().remove, own_groups().add(Kind.KEEPER, process.pid))
             identity.hand_over(process)
             try:
                 await process.wait()

@@ -16,6 +16,7 @@ from agentnode.runners.quarantine import POOL_SIZE
 from coord.client import Client, TaskSpec, TaskState
 from tests.support.agent_processes import agent
 from tests.support.rpc import local_node
+from tests.support.secured_endpoint import secured_endpoint
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
@@ -76,6 +77,32 @@ def shell_out() -> None:
 @agent.task()
 def crash_in_effect(ctx) -> None:
     ctx.once("pay", lambda: (pay(ctx.task_id), os._exit(1)))
+
+@agent.task(process=True)
+def crash_after_fork() -> None:
+    if child := os.fork():
+        Path(f"started-{child}").touch()
+    else:
+        time.sleep(60)
+    os._exit(1)
+
+@agent.task(process=True)
+def browse() -> None:
+    browser = subprocess.Popen(["sleep", "60"])
+    Path(f"started-{browser.pid}").touch()
+    browser.wait()
+
+@agent.mailbox("chat")
+async def chat(ctx: Context) -> None:
+    for _ in range(2):
+        message = await ctx.receive_message()
+        if message.value != "note":
+            await ctx.reply(message, await ctx.step(os.getpid))
+    ctx.restart()
+
+@agent.task()
+async def sleeper(ctx: Context) -> None:
+    await ctx.sleep(3_600_000)
 """
 READY = "leases are renewed by a separate process"
 
@@ -88,10 +115,12 @@ async def client(tmp_path: Path) -> AsyncIterator[Client]:
         yield opened
 
 
-def worker(folder: Path, client: Client, *, command: bool = False, lease_ms: int = 3_600_000):
+def worker(
+    folder: Path, client: Client, *more: str, command: bool = False, lease_ms: int = 3_600_000
+):
     """Start a worker. By default, its leases outlast the test, so only a keeper can end them."""
     options = ["--endpoints", client.endpoints[0], "--queues", "default", "--slots", "1000"]
-    options += ["--lease-ttl-ms", str(lease_ms), "--drain-timeout-ms", "0"]
+    options += ["--lease-ttl-ms", str(lease_ms), "--drain-timeout-ms", "0", *more]
     if command:
         return agent(folder, "exec", *options, "--", sys.executable, "command.py")
     return agent(folder, "run", "handlers.py", *options)
@@ -111,6 +140,13 @@ async def lose_once(client: Client, count: int) -> None:
 
 def started(folder: Path) -> list[Path]:
     return list(folder.glob("started-*"))
+
+
+def is_running(marker: Path) -> bool:
+    try:
+        return psutil.Process(int(marker.name.split("-")[1])).status() != "zombie"
+    except psutil.NoSuchProcess:
+        return False
 
 
 async def test_tasks_that_were_lost_together_resume_in_the_spare_itself(client, tmp_path) -> None:
@@ -136,10 +172,7 @@ async def test_a_task_is_released_only_after_its_processes_end(client, tmp_path,
         (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
     assert task.lost_leases == 1
     if kind == "blocked":
-        alive = [
-            one.pid for one in psutil.process_iter(["status"]) if one.info["status"] != "zombie"
-        ]
-        assert int(started(tmp_path)[0].name.split("-")[1]) not in alive
+        assert not is_running(started(tmp_path)[0])
     else:
         assert (tmp_path / "ended").exists()
 
@@ -192,3 +225,97 @@ async def test_the_crash_of_a_shared_process_repeats_no_effect(client, tmp_path)
         (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
     assert (tmp_path / "payments").read_text().split() == ids
     assert "UnfinishedSideEffectError" in task.last_error
+
+
+@pytest.mark.slow
+async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_path) -> None:
+    ids = await submit(client, "crash_after_fork", max_attempts=1)
+    async with worker(tmp_path, client):
+        await eventually(lambda: started(tmp_path), 60)
+        (task,) = await client.tasks.wait(ids, timeout_ms=20_000)
+        assert "before the handler returned" in task.last_error
+        await eventually(lambda: not is_running(started(tmp_path)[0]))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+@pytest.mark.usefixtures("client")
+@pytest.mark.parametrize(
+    ("survivor", "kind"),
+    [
+        ("keeper", "shell_out"),
+        ("supervisor", "shell_out"),
+        pytest.param("supervisor", "command", marks=pytest.mark.long),
+    ],
+)
+async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kind) -> None:
+    async with secured_endpoint(tmp_path / "cluster") as admin:
+        await admin.auth.put_user("al", roles=["worker"])
+        token = await admin.auth.create_token(user="al")
+        count = 2 if survivor == "supervisor" else 1
+        options = ["--token", token.text, "--processes", str(count)]
+        async with worker(tmp_path, admin, *options, command=kind == "command") as first:
+            await eventually(lambda: first.log.count(READY) == count, 60)
+            ids = await submit(admin, kind, max_lost_leases=1)
+            await eventually(lambda: started(tmp_path), 60)
+            family = psutil.Process(first.pid).children(recursive=True)
+            (victim,) = [one.parent() for one in family if one.cmdline()[1:] == ["command.py"]]
+            if survivor == "supervisor":
+                (keeper,) = [one for one in victim.children() if "command.py" not in one.cmdline()]
+                keeper.kill()
+            victim.kill()
+            (task,) = await admin.tasks.wait(ids, timeout_ms=30_000)
+            assert task.lost_leases == 1
+            assert (tmp_path / "ended").exists()
+
+
+@pytest.mark.long
+async def test_a_worker_continues_after_it_kills_a_handler_and_its_child(client, tmp_path) -> None:
+    async with worker(tmp_path, client):
+        (task_id,) = await submit(client, "browse")
+        await eventually(lambda: started(tmp_path), 60)
+        await client.tasks.cancel(task_id)
+        await eventually(lambda: not is_running(started(tmp_path)[0]), 30)
+        started(tmp_path)[0].unlink()
+        await submit(client, "browse", max_attempts=2, backoff_initial_ms=1)
+        await eventually(lambda: started(tmp_path), 60)
+        (marker,) = started(tmp_path)
+        psutil.Process(int(marker.name.split("-")[1])).parent().kill()
+        await eventually(lambda: len(started(tmp_path)) == 2 and not is_running(marker), 30)
+        for task in await client.tasks.list():
+            await client.tasks.cancel(task.task_id)
+        await eventually(lambda: not any(map(is_running, started(tmp_path))), 30)
+
+
+@pytest.mark.long
+async def test_a_crash_counts_only_for_running_tasks(client, tmp_path) -> None:
+    idle = await submit(client, "sleeper")
+    running = await submit(client, "resume", max_lost_leases=1)
+    idle += await submit(client, "resume", 20)
+    async with worker(tmp_path, client, "--slots", "1") as first:
+        await eventually(lambda: started(tmp_path), 60)
+        first.signal(signal.SIGKILL)
+        await client.tasks.wait(running, timeout_ms=60_000)
+    assert {(await client.tasks.get(one)).lost_leases for one in idle} == {0}
+
+
+@pytest.mark.long
+async def test_unlucky_agents_run_alongside_endless_suspects(client, tmp_path) -> None:
+    async with worker(tmp_path, client):
+        await client.mailboxes.request("chat/ann", "hello", timeout_ms=60_000)
+        await client.mailboxes.delete("chat/ann")
+    await client.mailboxes.send("chat/bob", "note")
+    await submit(client, "neighbour", 100, 600)
+    for _ in range(2):
+        async with Client(client.endpoints) as other:
+            left = 101
+            while left > 0:
+                claimed = await other.tasks.claim(["default"], max_tasks=200, wait_ms=5_000)
+                left -= len(claimed)
+    async with worker(tmp_path, client) as spare:
+        isolated, restarted = [
+            (await client.mailboxes.request("chat/bob", "pid", timeout_ms=60_000)).json()
+            for _ in range(2)
+        ]
+        assert isolated != restarted == spare.pid
+        assert len(psutil.Process(spare.pid).children()) == 2  # with the keeper
