@@ -157,6 +157,7 @@ nav:
   - Internals:
       - internals/decisions.md
       - internals/layers.md
+      - internals/tables.md
       - internals/replication.md
       - internals/membership.md
       - internals/storage.md
