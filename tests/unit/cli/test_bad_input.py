@@ -63,6 +63,8 @@ EXTRA = {
     "coord kv del": ["k"],
     "coord kv txn": ["--then", "get k"],
     "coord limit set": ["--rate", "1/s"],
+    "coord mailbox discard": ["--all"],
+    "coord mailbox redrive": ["--all"],
     "coord queue set": ["--retention-policy", "refuse"],
     "coord schedule backfill": ["--from", "1h"],
     "coord schedule put": ["--every", "1h", "--queue", "q"],

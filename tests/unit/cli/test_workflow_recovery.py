@@ -68,8 +68,9 @@ def test_approvals_says_what_each_node_needs(cli: Cli) -> None:
         PendingDecision("r1", "research", "ok", "approval", "Ship?", 1, 0, ("ops",), 2, ("ann",)),
         PendingDecision("r2", "research", "plan", "ask", "503", 1, 0, (), 0, ()),
     ]
+    cli.client.replies["tasks.approvals"] = []
     shown = cli("workflow", "approvals").out
     assert all(text in shown for text in ("1 approval by ops", "retry, skip or complete"))
     assert cli("workflow", "approvals", "-o", "json").json["approvals"][0]["id"] == "r1"
     cli("workflow", "approvals", "--mine")
-    assert [call[2]["decidable"] for call in cli.client.calls[-2:]] == [False, True]
+    assert [call[2]["decidable"] for call in cli.client.calls[-4:]] == [False, False, True, True]

@@ -19,6 +19,7 @@ from coord.client import (
     TaskFailedError,
     TaskState,
     WorkflowFailedError,
+    WorkflowState,
 )
 from coord.client.blobs import transfer
 from coord.client.journal import READ
@@ -77,7 +78,8 @@ async def working(tasks: Agent = agent, **options: Any) -> AsyncIterator[LocalCl
             yield cluster
         checked_state(cluster)
         if not options:  # with access rules, idle days take real seconds
-            await cluster.advance(days=3)
+            has_failed = await cluster.client.workflows.list(state=WorkflowState.FAILED)
+            await cluster.advance(days=15 if has_failed else 3)
             assert_no_blobs(cluster)
 
 
