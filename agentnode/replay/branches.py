@@ -74,6 +74,8 @@ class Branches:
     def __init__(self, describer: Describer) -> None:
         self.root = Branch("", None, None)
         self.on_activity: Callable[[], None] = lambda: None
+        # By hint, the position of the last commitment replayed. A new branch inherits it.
+        self.passed: dict[str, float] = {}
         self._describer = describer
         self._root_task: asyncio.Task[Any] | None = None
         self._thread = 0
@@ -175,13 +177,22 @@ class Branches:
         nor one of its ancestors. Unlike `is_another`, this holds across edits of the code."""
         if recorded == THREAD:
             return branch != THREAD
-        lineage = [branch]
-        while lineage[-1] and (parent := self._parents.get(lineage[-1], "")) not in lineage:
-            lineage.append(parent)
+        lineage = self.lineage_of(branch)
         if recorded in self._parents:
             return recorded not in lineage
         stable = stable_part(recorded)
         return stable in self._parents and stable not in map(stable_part, lineage)
+
+    def lineage_of(self, branch: str) -> list[str]:
+        """Return the hints of a branch and its ancestors."""
+        lineage = [branch]
+        while lineage[-1] and (parent := self._parents.get(lineage[-1], "")) not in lineage:
+            lineage.append(parent)
+        return lineage
+
+    def has_started(self, branch: str) -> bool:
+        """Return whether this run has started a branch with this hint."""
+        return branch in self._parents
 
     def is_unique(self, branch: str) -> bool:
         """Return whether only one branch has this hint, so that its calls have a fixed order."""
@@ -214,6 +225,8 @@ class Branches:
             if hint in self._parents:
                 self._shared.add(hint)
             self._parents[hint] = self._parents[stable_part(hint)] = parent.hint
+            if self.passed.get(parent.hint, 0) > self.passed.get(hint, 0):
+                self.passed[hint] = self.passed[parent.hint]
         self._add(task, Branch(hint, parent, work))
 
     def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:

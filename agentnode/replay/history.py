@@ -72,6 +72,7 @@ class History:
     def __init__(self) -> None:
         self.outcomes: dict[tuple[Kind, str], Recorded] = {}
         self.slots: dict[Address, Slot] = {}
+        self.addresses: dict[str, tuple[Address, Note] | None] = {}  # the keys parsed so far
         self.identities: set[str] = set()  # of the slots
         self.unfinished_effects: set[str] = set()
         self.begun_effects: list[JournalEntry] = []  # earlier runs may have made them happen
@@ -122,7 +123,8 @@ class History:
         elif key.startswith(_DROP):
             self._drop(entry.number, **json.loads(entry.outcome))
         elif state in _OUTCOMES and not key.startswith((UNOBSERVED_KEY, KEY_READ)):
-            address, note = address_in(key) or (None, Note.NONE)
+            found = self.addresses[key] = address_in(key)
+            address, note = found or (None, Note.NONE)
             if address is not None and note:
                 self._note(self.slot(address), note, entry)
                 return

@@ -13,10 +13,10 @@ _DURABLE: Final = "agentnode.replay.coroutines"
 _JOINS: Final = ("asyncio.tasks", "asyncio.taskgroups")
 
 
-def busy_branches(branches: Branches) -> list[Branch]:
+def busy_branches(branches: Branches) -> Iterator[Branch]:
     """Return the other branches that await neither a durable call nor the handler's own tasks."""
     own = asyncio.current_task()
-    return [one for task, one in branches.tasks() if task is not own and _is_busy(task, one)]
+    return (one for task, one in branches.tasks() if task is not own and _is_busy(task, one))
 
 
 def is_sleeping(branch: Branch) -> bool:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import math
+import threading
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.changes.past import Fact, Past, function_of
-from agentnode.replay.hints import outermost_code, stable_part
+from agentnode.replay.hints import differ_in_unchanged_code, outermost_code, stable_part
 from agentnode.replay.history import History
 from agentnode.replay.marks import scope_mark
 from agentnode.replay.slots import Slot
@@ -28,8 +29,17 @@ class Visit:
     recorded_at: float  # infinite if the journal has no outcome for it
     is_new: bool  # it is not on the recorded path
     passed: float  # how far its branch had come when it began
+    checkpoint: str  # the mark of the checkpoint at its start
     rivals: list[Fact] = field(default_factory=list)  # its outcome must be that of one of these
-    skipped: list[Fact] = field(default_factory=list)  # it ran although these were not taken
+    # It ran although these were not taken, newest first. The calls of a loop share one list.
+    skipped: list[Fact] = field(default_factory=list)
+
+    def has_skipped(self, before: float = math.inf) -> bool:
+        """Return whether an outcome that it has skipped before a position is still not taken."""
+        facts = self.skipped
+        while facts and not facts[-1].is_open:
+            facts.pop()
+        return bool(facts) and facts[-1].position < before
 
     @property
     def scope(self) -> str:
@@ -59,7 +69,12 @@ class Comparison:
         self._history = history
         self._branches = branches
         self._source = source
-        self._passed: dict[str, float] = {}  # the position of the last commitment, by branch
+        self._passed = branches.passed
+        # The recorded branches that this run may not have started.
+        self._absent = {address.hints.branch for address in history.slots}
+        self._had_threads = THREAD in self._absent
+        self._older_threads: set[threading.Thread] = set()  # than the root's last commitment
+        self._has_advanced = False  # it has made a new call from the checkpoint that it resumed at
         self._furthest = 0.0
         self._has_caught_up = not past.horizon
         self._decisions = list(reversed(past.decisions.items()))
@@ -69,7 +84,9 @@ class Comparison:
             if address.kind is Kind.WAIT:
                 self._note_outer_code(address.hints.branch, address.hints.site)
 
-    def begin(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
+    def begin(
+        self, call: Call, slot: Slot, origin: Origin, commits: bool, checkpoint: str
+    ) -> Visit:
         """Note that a call has got its slot."""
         past, recorded = self._past, slot.failure or self._history.outcome(slot)
         if call.kind is Kind.WAIT:
@@ -81,7 +98,11 @@ class Comparison:
         is_known = recorded is not None or slot.dropped or slot.scope in past.commitments
         is_new = not is_known or slot.scope in past.off_path
         position = math.inf if recorded is None else recorded.position
-        return Visit(call, slot, origin, commits, position, is_new, self._progress(origin.branch))
+        self._has_advanced |= is_new and checkpoint == past.checkpoint
+        passed = self._progress(origin.branch)
+        if origin.branch == THREAD and threading.current_thread() not in self._older_threads:
+            passed = max(passed, self._passed.get("", 0))
+        return Visit(call, slot, origin, commits, position, is_new, passed, checkpoint)
 
     def _is_pending(self, slot: Slot) -> bool:
         """Of several concurrent waits, the journal notes only one."""
@@ -99,35 +120,82 @@ class Comparison:
             self._decisions.pop()
         if self._decisions and self._decisions[-1][1] < position:
             return  # the code has moved it ahead of a wait
+        if self._had_threads and not branch:
+            self._older_threads = set(threading.enumerate())
         self._passed[branch] = max(self._passed.get(branch, 0), position)
         self._furthest = max(self._furthest, position)
         self._progress(branch)
 
     def _progress(self, branch: str) -> float:
         """Return the position up to which a branch has left the past behind."""
-        if not self._has_caught_up and self._branches.is_sequential:
+        if not self._has_caught_up and self._branches.is_sequential and not self._had_threads:
             self._has_caught_up = 0 < self._furthest >= self._past.finish_line
             return math.inf if self._has_caught_up else 0
         return math.inf if self._has_caught_up else self._passed.get(branch, 0)
 
     # ---- what is missing
 
-    def missed(self, visit: Visit, until: float = math.inf) -> list[Fact]:
-        """Return the outcomes up to the horizon that the branch of a call has yet to take."""
-        if visit.passed == math.inf:
-            return []
-        facts = self._past.open_facts(visit.scope, min(until, self._past.horizon))
-        return [fact for fact in facts if self._is_expected(fact, visit)]
+    def missed(self, visit: Visit, until: float = math.inf, function: str = "") -> Iterator[Fact]:
+        """Yield the outcomes up to the horizon that the branch of a call has yet to take."""
+        past, branches = self._past, self._branches
+        if visit.passed >= past.horizon:
+            return
+        self._absent = {one for one in self._absent if not branches.has_started(one)}
+        related = self._absent.union(branches.lineage_of(visit.origin.branch))
+        for fact in past.open_facts_of(visit.scope, related, function, min(until, past.horizon)):
+            if self._is_expected(fact, visit):
+                yield fact
+
+    def rivals(self, visit: Visit, until: float, function: str) -> list[Fact]:
+        """Return the missed outcomes of a function that `counterparts` has to choose from."""
+        found = []
+        for fact in self.missed(visit, until, function) if function else ():
+            found.append(fact)
+            is_root = not (visit.origin.branch or fact.slot.address.hints.branch)
+            if is_root and self._branches.is_sequential and not found[0].marks.order:
+                break
+        return found
 
     def _is_expected(self, fact: Fact, visit: Visit) -> bool:
-        if self.is_foreign(fact, visit):
+        if fact.position <= visit.passed or self.is_foreign(fact, visit):
             return False
-        passed = visit.passed
-        if not self.is_own(fact, visit):
-            passed = self._passed.get(fact.slot.address.hints.branch, 0)
-        if fact.position <= passed or (fact.is_optional and not self.is_edited(fact, visit)):
+        branch = fact.slot.address.hints.branch
+        if fact.position <= self._passed.get(branch, 0) and not self.is_own(fact, visit):
+            return False
+        is_behind_root = branch == THREAD and fact.position <= self._passed.get("", 0)
+        if is_behind_root and fact.function != visit.function:
+            return False  # an older thread may lag behind, but its pool may also have new work
+        if fact.is_optional and not self._binds_retry(fact, visit):
+            return False
+        if self._past.checkpoint and self._ends_earlier_round(fact, visit):
             return False
         return bool(fact.source) or not self._may_be_nested(fact, visit)
+
+    def _binds_retry(self, fact: Fact, visit: Visit) -> bool:
+        """Unchanged code may take another path after a failure. An edit must not change what was
+        approved in the meantime, even if it is only that of a constant or a helper."""
+        if self.is_edited(fact, visit):
+            return True
+        is_approved = fact.position <= self._past.last_wait and not fact.slot.address.hints.cleanup
+        is_deployed = fact.source not in ("", self._source)
+        return is_approved and is_deployed and fact.function == visit.function
+
+    def _ends_earlier_round(self, fact: Fact, visit: Visit) -> bool:
+        """A loop that resumes at its checkpoint skips the rest of the round that saved it."""
+        if visit.checkpoint != self._past.checkpoint:
+            return self._has_advanced or fact.position > self._past.last_wait
+        site, sites = visit.origin.site, self._sites_before_checkpoint.get(visit.function, ())
+        if fact.function != visit.function:
+            return site in sites or (bool(sites) and fact.position > self._past.last_wait)
+        return site in sites and differ_in_unchanged_code(fact.slot.address.hints.site, site)
+
+    @cached_property
+    def _sites_before_checkpoint(self) -> dict[str, set[str]]:
+        sites = defaultdict(set)
+        for fact in self._past.facts.values():
+            if fact.marks.checkpoint != self._past.checkpoint:
+                sites[fact.function].add(fact.slot.address.hints.site)
+        return sites
 
     def is_foreign(self, fact: Fact, visit: Visit) -> bool:
         """Return whether an outcome belongs to another branch of this run."""

@@ -50,6 +50,7 @@ class _Run(Protocol):
     branches: Branches
     order: Order
     source: str
+    checkpoint: str
     replayed_to: int
 
     def check(self) -> None: ...
@@ -66,7 +67,12 @@ class Guard:
         self.past = Past(entries, run.history, run.held.claim)
         self._comparison = Comparison(self.past, run.history, run.branches, run.source)
         self.change: Change | None = None
-        self._added: list[Visit] = []
+        self._added: list[Visit] = []  # new calls that have skipped outcomes, one for each loop
+        self._skipping: list[Visit] = []  # all of them
+        self._active: set[Visit] = set()  # the handler's own open calls, except waits
+        self._doubting: set[Visit] = set()  # the calls that wait in `_certain`
+        self._loops: dict[object, Visit] = {}
+        self._volatile: set[str] = set()  # sites whose arguments vary without changing the outcome
         self._trying: dict[Visit, None] = {}  # changed steps whose outcomes are still unknown
         self._held: dict[Visit, float] = {}  # new calls, and how far the others have replayed
         self._new_waits: deque[Visit] = deque()
@@ -88,8 +94,10 @@ class Guard:
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
         """Note that a call has got its slot."""
-        visit = self._comparison.begin(call, slot, origin, commits)
+        visit = self._comparison.begin(call, slot, origin, commits, self._run.checkpoint)
         fact = self.past.facts.get(slot.scope)
+        if call.kind is not Kind.WAIT and origin.scope is None:
+            self._active.add(visit)
         if visit.recorded_at < math.inf:
             self._progress_s = clock.now_s()
         elif commits and call.kind is Kind.WAIT:
@@ -137,7 +145,7 @@ class Guard:
         while self._new_waits:
             visit = self._new_waits.popleft()
             await self._commit(visit)
-            if visit.is_new and self._comparison.missed(visit):
+            if visit.is_new and any(self._comparison.missed(visit)):
                 await self._insert(visit)
         return found
 
@@ -145,8 +153,7 @@ class Guard:
         comparison = self._comparison
 
         def rivals(until: float) -> list[Fact]:
-            missed = comparison.missed(visit, until) if visit.function else []
-            found = [fact for fact in missed if fact.function == visit.function]
+            found = comparison.rivals(visit, until, visit.function)
             if found and not comparison.counterparts(visit, found):  # it had not finished
                 return [fact for fact in found if not self._is_excused(fact, visit)]
             return found
@@ -158,27 +165,45 @@ class Guard:
         self._held[visit] = 0
         try:
             until = await self._catch_up(visit, self.past.horizon, has_rivals)
-            found = await self._certain(visit, lambda: rivals(until))
+            if visit.origin.site in self._volatile:
+                found = rivals(until)
+            else:
+                found = await self._certain(visit, lambda: rivals(until))
         except asyncio.CancelledError:  # the handler may see this in place of a recorded outcome
-            visit.skipped = rivals(math.inf)
+            visit.skipped = rivals(math.inf)[::-1]
+            self._skipping.append(visit)
             self._added.append(visit)
             raise
         del self._held[visit]
         if found:
             likely = comparison.counterparts(visit, found)
+            await self._check_replaced(visit, found[0].position)  # that would be the cause
             if not self._may_try(visit, likely):
                 what = "content" if visit.function.startswith(APPROVAL) else "arguments"
                 change = parking.changed_call(visit, found[0], likely, f"has other {what}")
                 await self._park(visit, change)
-            await self._check_replaced(visit, found[0].position)
             visit.rivals = likely
             self._trying[visit] = None
-        missed = comparison.missed(visit, until)
-        if missed and not visit.rivals and visit.slot.scope not in self._accepted:
-            visit.skipped = [fact for fact in missed if _may_replace(visit, fact)]
-            self._added += [visit] if visit.skipped else []
-        if missed:
+        if any(comparison.missed(visit, until)):
+            if not visit.rivals and visit.slot.scope not in self._accepted:
+                self._note_skipped(visit, until)
             await self._insert(visit)
+
+    def _note_skipped(self, visit: Visit, until: float) -> None:
+        origin = visit.origin
+        loop = origin.inside, origin.branch, origin.site, visit.function, visit.checkpoint, until
+        first = self._loops.setdefault((loop, visit.commits, visit.call.internal), visit)
+        if first is visit:
+            missed = self._comparison.missed(visit, until)
+            visit.skipped = [fact for fact in missed if _may_replace(visit, fact)][::-1]
+            self._added += [visit] if visit.skipped else []
+        visit.skipped = first.skipped
+        self._skipping.append(visit)
+
+    def _replaced(self, added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
+        loops = {id(one.skipped) for one in added}
+        calls = [one for one in self._skipping if id(one.skipped) in loops]
+        return parking.replaced_steps(calls, skipped)
 
     def _is_excused(self, fact: Fact, visit: Visit) -> bool:
         return fact.position in self._keepable or self._comparison.is_same_code(fact, visit)
@@ -205,7 +230,7 @@ class Guard:
         name = self._renamed.get(visit.function or visit.slot.scope, visit.function)
 
         def counterparts() -> list[Fact]:
-            facts = [one for one in self._comparison.missed(visit) if one.function == name]
+            facts = list(self._comparison.missed(visit, function=name)) if name else []
             renamed = [one for one in facts if visit.has_arguments_of(one)]
             return renamed if len(renamed) == 1 else self._comparison.counterparts(visit, facts)
 
@@ -226,6 +251,7 @@ class Guard:
 
     def leave(self, visit: Visit) -> None:
         """Note that the handler observes the end of a call."""
+        self._active.discard(visit)
         self._comparison.end(visit)
 
     def must_confirm(self, visit: Visit) -> bool:
@@ -242,15 +268,14 @@ class Guard:
         for fact in rivals:
             if not fact.is_replaced and fact.entry.outcome == outcome:
                 fact.is_replaced = True
+                self._volatile.add(visit.origin.site)
                 self._joining.pop(visit.slot.scope, None)
                 return
         first = next((fact for fact in rivals if fact.is_open), None)
         if first is not None:
-            missed = [
-                one for one in self._comparison.missed(visit) if one.function == first.function
-            ]
+            missed = self._comparison.missed(visit, function=first.function)
             how = "has other arguments and another outcome"
-            await self._park(visit, parking.changed_call(visit, [*missed, first][0], rivals, how))
+            await self._park(visit, parking.changed_call(visit, next(missed, first), rivals, how))
 
     async def check_race(self, origin: Origin) -> None:
         """Park the run if a race or timeout ends differently because a new step has kept its branch
@@ -293,14 +318,14 @@ class Guard:
         on = [call for call, one in list(self._joining.items()) if self._may_join(one, visit)]
         for call in on:
             del self._joining[call]
-        past.take_off_path(visit.scope, off)
+        past.take_off_path(off)
         past.off_path.difference_update(on)
         kept, self._newly_kept = self._newly_kept, {}
         if off or on or kept:
             await self._note(off=off, on=on, kept=kept)
 
     def _may_join(self, visit: Visit, commitment: Visit) -> bool:
-        if visit.rivals or any(fact.is_open for fact in visit.skipped):
+        if visit.rivals or visit.has_skipped():
             return False
         if not visit.origin.cleanup:
             return True
@@ -311,24 +336,26 @@ class Guard:
 
     async def _check_replaced(self, visit: Visit, before: float) -> None:
         """Park the run if a new step has run, and one before this position was skipped."""
-        self._added = [one for one in self._added if any(f.is_open for f in one.skipped)]
+        self._added = [one for one in self._added if one.has_skipped()]
         # A new child waits for its own result before the code can reach the recorded children.
         added = [one for one in self._added if before < math.inf or not one.commits]
 
         def skipped() -> list[Fact]:
             # Another branch that is still running may yet take its own.
             branches, own = self._run.branches, visit.origin.branch
-            others = {one.hint for one in branches if branches.is_unrelated(one.hint, own)}
-            return _skipped_by([one for one in added if one.origin.branch not in others], before)
+            overdue = [one for one in added if one.has_skipped(before)]
+            running = {one.hint for one in branches} if overdue else set()
+            others = running.difference(branches.lineage_of(own))
+            return _skipped_by([one for one in overdue if one.origin.branch not in others], before)
 
-        if added and (found := await self._certain(visit, skipped)):
-            await self._park(visit, parking.replaced_steps(added, found))
+        if added and (found := await self._certain(visit, skipped, after_added=True)):
+            await self._park(visit, self._replaced(added, found))
 
     async def finish(self, has_result: bool) -> str:
         """Return why the run is parked, or "". A result is a commitment too."""
         if self.change is None and has_result:
             found = _skipped_by(self._added, math.inf)
-            self.change = parking.replaced_steps(self._added, found) if found else self._overtaken()
+            self.change = self._replaced(self._added, found) if found else self._overtaken()
         if self.change is None:
             return ""
         run = self._run
@@ -382,26 +409,35 @@ class Guard:
             turn.finish()
         self._run.check()
 
-    async def _certain(self, visit: Visit, missing: Callable[[], list[Fact]]) -> list[Fact]:
+    async def _certain(
+        self, visit: Visit, missing: Callable[[], list[Fact]], *, after_added: bool = False
+    ) -> list[Fact]:
         """Return the outcomes that are still missing once no other branch can take them."""
         branches, began_s = self._run.branches, clock.now_s()
-        while (found := missing()) and self._is_busy(visit):
-            busy = busy_branches(branches)
-            is_root = not visit.origin.branch and branches.root not in busy
+        while found := missing():
             own = [fact for fact in found if self._comparison.is_own(fact, visit)]
+            # An edit may have changed the hints of the branches that its new steps are delaying.
+            delayed = self._active - {visit} if after_added and not own else set()
+            if not delayed and not self._is_busy(visit):
+                break
+            busy = list(busy_branches(branches))
+            is_root = not visit.origin.branch and branches.root not in busy
             if any(is_root or self._comparison.is_edited(fact, visit) for fact in own):
                 break
-            patience_s = _SLEEP_PATIENCE_S if any(map(is_sleeping, busy)) else _PATIENCE_S
+            will_continue = delayed - self._doubting or any(map(is_sleeping, busy))
+            patience_s = _SLEEP_PATIENCE_S if will_continue else _PATIENCE_S
             idle_s = clock.now_s() - max(began_s, self._progress_s)
             if idle_s >= patience_s:
                 break
+            self._doubting.add(visit)
             await asyncio.sleep(max(_POLL_S, idle_s / 4))
             self._run.check()
             await self._catch_up(visit, self.past.horizon, lambda _: True)
+        self._doubting.discard(visit)
         return found
 
     def _is_busy(self, visit: Visit) -> bool:
-        return visit.origin.branch == THREAD or bool(busy_branches(self._run.branches))
+        return visit.origin.branch == THREAD or any(busy_branches(self._run.branches))
 
 
 def _may_replace(visit: Visit, fact: Fact) -> bool:

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.past import APPROVAL, WAITS, Fact, Past, call_of, is_commitment
+from agentnode.replay.changes.past import APPROVAL, WAITS, Fact, Past, is_commitment
 from agentnode.replay.history import History
 from agentnode.replay.slots import Address, Note
 
@@ -81,7 +81,7 @@ def note_of(change: Change, past: Past, history: History, source: str) -> dict[s
 def _rerun(start: int, past: Past, history: History) -> dict[str, Any]:
     """Return what a rerun from a position discards, and the commitments that it passes."""
     taken = {slot.scope for slot in history.slots.values() if slot.taken and not slot.failure}
-    about = [(entry, *call_of(entry)) for entry in past.entries]
+    about = past.calls
     repeated, passed = {call for call in past.pending if not _FOLLOW_UP.match(call)}, {}
     signals = {name for name, unread in history.signals.items() if unread}
     for entry, call, address, note in about:

@@ -9,11 +9,13 @@ back. *Path notes* take them off the run's path, and put them on it if that chan
 
 from __future__ import annotations
 
+import heapq
 import json
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
@@ -46,6 +48,7 @@ class Fact:
     is_commitment: bool
     is_optional: bool  # it followed a failure, so unchanged code may take another path
     is_replaced: bool = False  # a changed call of this run has the same outcome
+    is_off_path: bool = False
 
     @property
     def position(self) -> int:
@@ -64,6 +67,7 @@ class Past:
         self, entries: Sequence[JournalEntry], history: History, claim: ClaimedTask
     ) -> None:
         self.entries = entries
+        self.calls = [(entry, *_call_of(entry, history)) for entry in entries]
         self._history = history
         # Tokens and IDs are revisions, so a lower token marks an entry that a fork has copied.
         serial = claim.task_id.removeprefix("t")
@@ -79,36 +83,45 @@ class Past:
         self.commitments: dict[str, int] = {}
         self.pending: set[str] = set()  # waits that have not ended
         self.decisions: dict[str, int] = {}  # waits that a signal has ended, oldest first
+        self.last_wait = 0  # the position of the last wait that got a signal or is pending
         self._read_commitments(claim)
         self.horizon = max(self.commitments.values(), default=0)
         in_order = (at for call, at in self.commitments.items() if call not in self.inserted)
         self.finish_line = max(in_order, default=0)
 
         self.source = ""
-        self.facts = {fact.slot.scope: fact for fact in self._read_facts()}
+        self.checkpoint = checkpoint_mark(claim.checkpoint)
+        self.facts = dict(self._read_facts())
         self._open: dict[str, list[Fact]] = defaultdict(list)  # by scope, newest first
-        checkpoint = checkpoint_mark(claim.checkpoint)
         for call, fact in reversed(self.facts.items()):
-            if call not in self.off_path and checkpoint in ("", fact.marks.checkpoint):
+            if call not in self.off_path and self.checkpoint in ("", fact.marks.checkpoint):
                 self._open[fact.marks.scope].append(fact)
 
     def open_facts(self, scope: str, until: float = math.inf) -> Iterator[Fact]:
         """Yield the facts on the path that no call has taken, oldest first."""
-        facts = self._open.get(scope, [])
-        while facts and not facts[-1].is_open:
-            facts.pop()
-        for fact in reversed(facts):
-            if fact.position > until:
-                return
-            if fact.is_open:
-                yield fact
+        return _still_open(self._open.get(scope, []), until)
 
-    def take_off_path(self, scope: str, calls: Sequence[str]) -> None:
+    def open_facts_of(
+        self, scope: str, branches: Iterable[str], function: str, until: float
+    ) -> Iterable[Fact]:
+        """Do the same for some branches, and for one function unless that is ""."""
+        lists = filter(None, (self._index.get((scope, one, function)) for one in branches))
+        return heapq.merge(*[_still_open(one, until) for one in lists], key=lambda f: f.position)
+
+    @cached_property
+    def _index(self) -> dict[tuple[str, str, str], list[Fact]]:
+        index = defaultdict(list)
+        for scope, facts in self._open.items():
+            for fact in facts:
+                for function in {"", fact.function}:
+                    index[scope, fact.slot.address.hints.branch, function].append(fact)
+        return index
+
+    def take_off_path(self, calls: Sequence[str]) -> None:
         """Stop expecting these calls."""
-        if calls:
-            self.off_path.update(calls)
-            facts = self._open[scope]
-            self._open[scope] = [one for one in facts if one.slot.scope not in self.off_path]
+        self.off_path.update(calls)
+        for call in calls:
+            self.facts[call].is_off_path = True
 
     def _read_notes(self) -> None:
         for entry in self._history.notes:
@@ -134,18 +147,19 @@ class Past:
 
     def _read_commitments(self, claim: ClaimedTask) -> None:
         history, left = self._history, claim.handover
-        for entry in self.entries:
+        for entry, call, address, note in self.calls:
             if entry.fencing_token < self._first_token:
                 continue
-            call, address, note = call_of(entry)
             if note is Note.PENDING and entry.number > history.last_failed_attempt:
                 self.pending.add(call)
             elif note is not Note.DEADLINE:
                 self.pending.discard(call)
             if call in self.commitments or is_commitment(entry, address, note):
                 self.commitments[call] = entry.number
-            if entry.state is JournalState.WAITED and not history.is_abandoned(entry.number):
-                self.decisions[call] = entry.number
+            if entry.state is JournalState.WAITED:
+                self.last_wait = entry.number
+                if not history.is_abandoned(entry.number):
+                    self.decisions[call] = entry.number
         if left is None:
             return
         if (found := address_in(left.wait_key)) is not None and _awaits_signal(found[0]):
@@ -153,26 +167,27 @@ class Past:
         elif not (left.reason or left.wait_key or self.pending) and self._ends_with_signal():
             self.pending.add("")  # release 0.3.0 did not note concurrent waits
         self.commitments.update(dict.fromkeys(self.pending, left.journal_length))
+        if self.pending:
+            self.last_wait = left.journal_length
 
     def _ends_with_signal(self) -> bool:
         return bool(self.entries) and self.entries[-1].state is JournalState.SIGNAL
 
-    def _read_facts(self) -> Iterator[Fact]:
+    def _read_facts(self) -> Iterator[tuple[str, Fact]]:
         history = self._history
-        parsed = [(entry, *call_of(entry)) for entry in self.entries]
         sources = {
             entry.fencing_token: source
-            for entry, _, address, _ in parsed
+            for entry, _, address, _ in self.calls
             if address is not None and (source := marks_in(address.hints.marks).source)
         }
-        for entry, call, address, note in parsed:
+        for entry, call, address, note in self.calls:
             self.source = sources.get(entry.fencing_token, self.source)
             if address is None or note or address.kind is not Kind.STEP:
                 continue
             slot, hints = history.slot(address), address.hints
             if slot.failure is None:
                 followed_failure = bool(hints.cleanup) or history.is_abandoned(entry.number)
-                yield Fact(
+                fact = Fact(
                     slot,
                     entry,
                     function_of(address),
@@ -182,6 +197,17 @@ class Past:
                     (followed_failure or (slot.dropped and _was_cancelled(history, slot)))
                     and call not in self._on_path,
                 )
+                yield call, fact
+
+
+def _still_open(facts: list[Fact], until: float) -> Iterator[Fact]:
+    while facts and (facts[-1].is_off_path or not facts[-1].is_open):
+        facts.pop()
+    for fact in reversed(facts):
+        if fact.position > until:
+            return
+        if fact.is_open and not fact.is_off_path:
+            yield fact
 
 
 def _was_cancelled(history: History, slot: Slot) -> bool:
@@ -190,9 +216,9 @@ def _was_cancelled(history: History, slot: Slot) -> bool:
     return found is not None and found.position != found.entry.number
 
 
-def call_of(entry: JournalEntry) -> tuple[str, Address | None, Note]:
+def _call_of(entry: JournalEntry, history: History) -> tuple[str, Address | None, Note]:
     """Return the call that an entry is about, with its address unless the entry has a plain key."""
-    if (found := address_in(entry.stored_key)) is not None:
+    if found := address_in(entry.stored_key):
         return found[0].scope, *found
     state = entry.state
     kind = Kind.STEP if state is JournalState.STEP else Kind.WAIT if state in WAITS else Kind.EFFECT
