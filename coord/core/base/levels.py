@@ -60,7 +60,9 @@ new level. The level never goes down.
               timeout, and can be resolved by an operator;
               mailbox agents keep their state and leave dead letters; requests fail with their
               receivers, and can have a message ID;
-              a submit can acknowledge deliveries;
+              dead letters know their side effects, and failed requests accept a late reply;
+              a submit can acknowledge deliveries; recorded fetches have their own journal limits;
+              deleted definitions do not count toward their limit;
               dead tasks and failed workflows are kept until a quota evicts them, or for 14 days
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
