@@ -154,6 +154,7 @@ class Run:
         await self._drop_failures_of_ended_attempt()
         if self.source and self.history.slots:
             self.guard = Guard(self, entries)
+            await self.guard.start()
             if self.guard.past.source == self.source:
                 self._new_source = ""
 

@@ -11,7 +11,7 @@ from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.changes.past import Fact, Past, function_of
+from agentnode.replay.changes.past import UNNAMED_WAIT, Fact, Past, function_of
 from agentnode.replay.hints import differ_in_unchanged_code, outermost_code, stable_part
 from agentnode.replay.history import History
 from agentnode.replay.marks import scope_mark
@@ -106,7 +106,8 @@ class Comparison:
 
     def _is_pending(self, slot: Slot) -> bool:
         """Of several concurrent waits, the journal notes only one."""
-        return slot.scope in self._past.pending or not self._branches.is_sequential
+        is_noted = not self._past.pending.isdisjoint((slot.scope, UNNAMED_WAIT))
+        return is_noted or not self._branches.is_sequential
 
     def end(self, visit: Visit) -> None:
         """Note that the handler observes the end of a call."""

@@ -90,6 +90,11 @@ class Guard:
         self._kept: dict[Fact, Visit] = {}
         self._newly_kept: dict[str, str] = {}
 
+    async def start(self) -> None:
+        """Record what the claim shows of the past, if the next claim will not."""
+        if self.past.unnoted_wait:
+            await self._note(waited=self.past.unnoted_wait)
+
     # ---- the start of a call
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:

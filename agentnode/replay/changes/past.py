@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
-from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
+from agentnode.base.ports import ClaimedTask, Handover, JournalEntry, JournalState
 from agentnode.replay.calls import Kind
 from agentnode.replay.history import PATH_KEY, History
 from agentnode.replay.marks import Marks, checkpoint_mark, marks_in
@@ -27,6 +27,8 @@ from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
 
 CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval
+UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
+_SUSPENDED: Final = "the handler has waited"  # the reason in a handover
 EFFECTS: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE)
 WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
 
@@ -78,13 +80,17 @@ class Past:
         self._on_path: set[str] = set()
         self.parked: JournalEntry | None = None  # the note that awaits an operator
         self.keeps: list[dict[str, Any]] = []  # the notes that an operator has answered with keep
+        self._waited_at = 0  # the position of the unnamed wait
+        self.unnoted_wait = 0  # the same, if only this claim shows it
         self._read_notes()
 
         self.commitments: dict[str, int] = {}
         self.pending: set[str] = set()  # waits that have not ended
         self.decisions: dict[str, int] = {}  # waits that a signal has ended, oldest first
         self.last_wait = 0  # the position of the last wait that got a signal or is pending
-        self._read_commitments(claim)
+        self._read_commitments()
+        if claim.handover is not None:
+            self._read_pending_waits(claim.handover)
         self.horizon = max(self.commitments.values(), default=0)
         in_order = (at for call, at in self.commitments.items() if call not in self.inserted)
         self.finish_line = max(in_order, default=0)
@@ -133,6 +139,7 @@ class Past:
                 self.off_path.difference_update(note.get("on", ()))
                 if not self._history.is_abandoned(entry.number):
                     self._on_path.update(note.get("on", ()))
+                self._waited_at = note.get("waited", self._waited_at)
                 self.kept.update(note.get("kept", {}))
             elif key.startswith(PARKED_KEY) and entry.fencing_token >= self._first_token:
                 self.parked = entry
@@ -142,11 +149,12 @@ class Past:
                     self.keeps.append(note)
                 else:
                     self.keeps.clear()
+                    self._waited_at = 0
                     self.off_path.update(note.get("passed", ()))
                     self.inserted.update(note.get("passed", ()))
 
-    def _read_commitments(self, claim: ClaimedTask) -> None:
-        history, left = self._history, claim.handover
+    def _read_commitments(self) -> None:
+        history = self._history
         for entry, call, address, note in self.calls:
             if entry.fencing_token < self._first_token:
                 continue
@@ -160,18 +168,33 @@ class Past:
                 self.last_wait = entry.number
                 if not history.is_abandoned(entry.number):
                     self.decisions[call] = entry.number
-        if left is None:
-            return
+
+    def _read_pending_waits(self, left: Handover) -> None:
         if (found := address_in(left.wait_key)) is not None and _awaits_signal(found[0]):
-            self.pending.add(history.slot(found[0]).scope)
-        elif not (left.reason or left.wait_key or self.pending) and self._ends_with_signal():
-            self.pending.add("")  # release 0.3.0 did not note concurrent waits
+            self.pending.add(self._history.slot(found[0]).scope)
+        elif (
+            left.reason == _SUSPENDED
+            and not (left.wait_key or self.pending)
+            and self._has_unnamed_wait()
+        ):
+            self._waited_at = self.unnoted_wait = left.journal_length
         self.commitments.update(dict.fromkeys(self.pending, left.journal_length))
         if self.pending:
             self.last_wait = left.journal_length
+        elif self._waited_at > max(self.commitments.values(), default=0):
+            self.pending.add(UNNAMED_WAIT)
+            self.commitments[UNNAMED_WAIT] = self.last_wait = self._waited_at
 
-    def _ends_with_signal(self) -> bool:
-        return bool(self.entries) and self.entries[-1].state is JournalState.SIGNAL
+    def _has_unnamed_wait(self) -> bool:
+        """Return whether a suspended task may have waited for a signal after its last steps. The
+        cluster drops the wait of a task that ends, and 0.3.0 did not note concurrent waits."""
+        history, horizon = self._history, max(self.commitments.values(), default=0)
+        later = (one for entry, _, one, _ in self.calls if entry.number > horizon)
+        if not any(one is not None and one.kind is Kind.STEP for one in later):
+            return False
+        timers = (slot for slot in history.slots.values() if slot.deadline_ms is not None)
+        is_sleeping = any(not (one.failure or history.outcome(one)) for one in timers)
+        return not is_sleeping or any(history.signals.values())
 
     def _read_facts(self) -> Iterator[tuple[str, Fact]]:
         history = self._history
@@ -218,11 +241,12 @@ def _was_cancelled(history: History, slot: Slot) -> bool:
 
 def _call_of(entry: JournalEntry, history: History) -> tuple[str, Address | None, Note]:
     """Return the call that an entry is about, with its address unless the entry has a plain key."""
-    if found := address_in(entry.stored_key):
+    key = entry.stored_key
+    if found := history.addresses[key] if key in history.addresses else address_in(key):
         return found[0].scope, *found
     state = entry.state
     kind = Kind.STEP if state is JournalState.STEP else Kind.WAIT if state in WAITS else Kind.EFFECT
-    return f"{kind} {shortened(entry.stored_key)}", None, Note.NONE
+    return f"{kind} {shortened(key)}", None, Note.NONE
 
 
 def is_commitment(entry: JournalEntry, address: Address | None, note: Note) -> bool:

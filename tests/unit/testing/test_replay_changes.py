@@ -193,6 +193,35 @@ async def test_other_changes_park_on_every_worker_and_can_be_rolled_back(app, ne
     assert await app.result() == "a 1"
 
 
+async def test_a_wait_protects_its_draft_through_a_cancellation_and_a_retry(app):
+    await app.deploy(refund, app, "brief")
+    await app.task.cancel()
+    await app.deploy(edited, app)
+    await app.tasks.retry(app.task.task_id)
+    await app.signal()
+    await app.deploy(edited, app)
+    assert await app.parked()
+    await app.deploy(refund, app, "brief")
+    assert await app.result() == "brief 1"
+
+
+@pytest.mark.parametrize("is_signal", [True, False])
+async def test_concurrent_waits_without_a_note_count_unless_they_are_sleeps(app, is_signal):
+    async def body(ctx, prompt):
+        draft = await ctx.step(app.write, prompt)
+        await asyncio.gather(
+            ctx.wait("approved") if is_signal else ctx.sleep(70_000), ctx.sleep(80_000)
+        )
+        return draft
+
+    await app.deploy(body, "a", on_change="rerun")  # it writes the journal of release 0.3.0
+    await app.deploy(body, "b")
+    if is_signal:
+        await app.signal()
+    await app.deploy(body, "b")
+    assert await app.parked() if is_signal else await app.result() == "b 2"
+
+
 async def test_a_step_that_rejected_code_recorded_never_becomes_the_past(app):
     old, new = ([f"write {one}", "wait", "wait second"] for one in "ab")
     await app.deploy(steps, app, *old)
