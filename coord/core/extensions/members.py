@@ -10,7 +10,7 @@ from coord.core.base.context import Context
 from coord.core.children.jobs import release_child
 from coord.core.children.state import ChildTables
 from coord.core.tasks.attempts.leases import expire_task
-from coord.core.tasks.extensions import SCAN_TIMER, Extension
+from coord.core.tasks.extensions import RETENTION_TIMER, Extension
 from coord.core.tasks.queues.turns import blocks_key
 from coord.core.tasks.retention import KEY_MS, RESULT_MS, forget_completed, kept_ms, task_extension
 from coord.core.tasks.states import COMPLETED
@@ -52,7 +52,7 @@ def _scan(ctx: Context, tables: ChildTables, owner: int, at_most: int) -> int:
         row.scan_ms = row.rescan_ms and max(row.rescan_ms, ctx.now_ms + _MIN_RESCAN_MS)
         row.scanned = row.rescan_ms = 0
     if row.scan_ms:
-        extensions.scans.arm(SCAN_TIMER, owner, row.scan_ms)
+        extensions.scans.arm(RETENTION_TIMER, owner, row.scan_ms)
     return len(serials)
 
 

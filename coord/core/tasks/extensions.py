@@ -21,7 +21,7 @@ from coord.core.base.timers import Timers
 
 EXTENSIONS_LEVEL: Final = 9
 EXTENDED_MS: Final = 14 * 86_400_000
-SCAN_TIMER: Final = 450  # ident: serial; among `Extensions.scans`
+RETENTION_TIMER: Final = 450  # ident: serial; among `Extensions.scans`
 _ROW_BYTES: Final = 350
 
 Scope = tuple[str, str, str]
@@ -117,7 +117,7 @@ class Extensions:
         """Enter a row into the derived data."""
         self._count(serial, row, 1)
         if row.scan_ms:
-            self.scans.arm(SCAN_TIMER, serial, row.scan_ms)
+            self.scans.arm(RETENTION_TIMER, serial, row.scan_ms)
         if serial in self.orphaned:
             self.orphaned.remove(serial)
         if not row.owner:
@@ -136,7 +136,7 @@ class Extensions:
             return
         row = self.rows.remove(serial)
         self._count(serial, row, -1)
-        self.scans.disarm(SCAN_TIMER, serial)
+        self.scans.disarm(RETENTION_TIMER, serial)
         scope = namespace_scope(row.namespace)
         if row.attached_size and scope in self.pressure:
             self.pressure.replace(scope, self.pressure[scope] + row.attached_size)
@@ -157,7 +157,7 @@ class Extensions:
         if row is not None and row.owner in self.rows:
             owner = self.rows.edit(row.owner)
             owner.scan_ms, owner.scanned = now_ms, 0
-            self.scans.arm(SCAN_TIMER, row.owner, now_ms)
+            self.scans.arm(RETENTION_TIMER, row.owner, now_ms)
 
     def root_of(self, serial: int) -> int:
         """Return the failed run for which a run is extended, which may be itself; 0 if none."""
