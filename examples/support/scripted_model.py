@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from starlette.applications import Starlette
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
 
@@ -23,7 +23,10 @@ WARM = "We are so glad that you wrote."
 
 def create_app(word_delay_s: float = 0) -> Starlette:
     async def complete(request: Request) -> Response:
-        body = await request.json()
+        try:
+            body = await request.json()
+        except ClientDisconnect:  # its worker was killed
+            return Response(status_code=400)
         reply = {"role": "assistant", **reply_to(body)}
         read, written = (len(json.dumps(one).split()) for one in (body["messages"], reply))
         usage = {

@@ -54,7 +54,7 @@ async def test_a_backup_has_the_state_and_the_dead_letter(
                 await client.mailboxes.request("cart", "jam")
         await run("backup", "create", folder)
         await nodes.stop()
-        restore_into(nodes, *Path(folder).iterdir())
+        restore_into(nodes, *[Path(folder, name) for name in os.listdir(folder)])
         (tmp_path / "stocked").touch()
         await nodes.serving()
         await run("cluster", "resume")
