@@ -62,9 +62,9 @@ def _kept_for(tables: ChildTables, owner: int, after: int, at_most: int) -> list
     if workflow is None:
         children = tables.family.children.get(owner)
         later = () if children is None else children.between(after + 1)
-        return list(islice((one for one in later if tables.family.links[one].kept), at_most))
+        return list(islice(filter(lambda one: tables.family.links[one].kept, later), at_most))
     made = islice(workflow.made, bisect_right(workflow.made, after), None)
-    serials = list(islice((one for one in made if one in tables.tasks.tasks), at_most))
+    serials = list(islice(filter(lambda one: one in tables.tasks.tasks, made), at_most))
     serials += [one for one in chain(*(workflow.undoable or {}).values()) if one > after]
     return sorted(serials)[:at_most]
 

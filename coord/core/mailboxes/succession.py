@@ -149,8 +149,8 @@ def _is_idle(tables: MailboxTables, name: Name, task: Task) -> bool:
         return True
     if journal.signals is not None and journal.signals.unread:
         return False
-    waits = (tables.journals.entries[task.serial, number] for number in journal.waits.values())
-    return not any(one.signal for one in waits) and not has_acted(tables, task)
+    entries, waits = tables.journals.entries, journal.waits.values()
+    return not any(entries[task.serial, at].signal for at in waits) and not has_acted(tables, task)
 
 
 def _only_waits(tables: MailboxTables, name: Name, task: Task) -> bool:

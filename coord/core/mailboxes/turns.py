@@ -92,9 +92,12 @@ def has_acted(tables: MailboxTables, task: Task) -> bool:
         return True
     if any(entries[serial, number].state != _NOT_DONE for number in journal.effects.values()):
         return True
-    steps = (entries[serial, at] for key, at in journal.steps.items() if key != RESTART_KEY)
-    details = (one.detail for one in steps if not one.is_discarded)
-    return any(one and not one.startswith(_OF_A_REPLY) for one in details)
+    for key, number in journal.steps.items():
+        step = entries[serial, number]
+        is_command = step.detail and key != RESTART_KEY and not step.is_discarded
+        if is_command and not step.detail.startswith(_OF_A_REPLY):
+            return True
+    return False
 
 
 def content_of(tables: MailboxTables, task: Task, entry: Entry) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from coord.core.scheduling.lanes import SchedulingClass
@@ -52,7 +52,7 @@ def parked_count(queue: Queue) -> int:
 
 def parked_keys(tables: TaskTables, queue: Queue) -> int:
     """Return how many ordered keys those tasks hold. Only the first lanes are examined."""
-    lanes = (lane for one in _rejected(queue) for lane in one.lanes.values())
+    lanes = chain.from_iterable([one.lanes.values() for one in _rejected(queue)])
     first = [serial_of_rank(lane.ranks.first()) for lane in islice(lanes, _MAX_LANES_SEEN)]
     return sum([is_ordered(tables.tasks[serial]) for serial in first])
 
