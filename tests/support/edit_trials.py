@@ -155,7 +155,10 @@ class EditTrial:
         async with cluster.work(old):
             await task.result(timeout_ms=150_000)
         if ending != "rerun":
-            past, now = (sorted(map(repr, one.seen)) for one in (before, self._runs[-1]))
+            seen = self._runs[-1].seen
+            if edit == "add":  # while the new step runs, an abandoned branch gets further
+                seen = [one for one in seen if one.path in {old.path for old in before.seen}]
+            past, now = (sorted(map(repr, one)) for one in (before.seen, seen))
             assert now == past, f"{ending}, and saw\n  {now}\nafter\n  {past}\n{about}"
         repeated = Counter([*self._world.effects, *self._world.children.values()])
         assert max(repeated.values(), default=1) == 1, f"{repeated}: {about}"
