@@ -35,11 +35,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 MATRIX = list(product(RELEASES, ("stopped", "killed", "rolling"), (False, True), [3]))
-IN_CI = [
-    ("0.1.0", "killed", False, 1),
-    ("0.2.0", "rolling", True, 3),
-    ("0.3.0", "rolling", True, 3),
-]
+IN_CI = [("0.1.0", "killed", False, 1), ("0.2.0", "killed", True, 1), ("0.3.0", "rolling", True, 3)]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
 
