@@ -27,6 +27,7 @@ from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.handler.messages import note_key_read
+from agentnode.replay.checkpoints.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
@@ -111,7 +112,7 @@ class BaseContext:
     @property
     def checkpoint(self) -> bytes:
         """The checkpoint from the last attempt that saved one, or b"" if there is none."""
-        return self._held.claim.checkpoint
+        return self._run.read_checkpoint()
 
     def checkpoint_json(self, default: Any = None) -> Any:
         """Return the checkpoint decoded from JSON, or `default` if there is none."""
@@ -225,6 +226,10 @@ class BaseContext:
         if not self._held.spending.add(limit, amount, in_step=in_step):
             warn_uncounted(self._held, str(limit))
             return
+        run = self._run
+        has_resumed = run.has_read_checkpoint and self._held.claim.checkpoint
+        if has_resumed and run.journal.inherited and not in_step:
+            run.warn_once("charge", UNCOUNTED_CHARGE)
         limit_use.note_charge(self._held, limit)
         with suppress(TaskCancelledError):
             self._tell()

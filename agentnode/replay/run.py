@@ -42,6 +42,8 @@ from agentnode.replay.calls import Call, Kind, has_changed_arguments, name_of
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.changes.guard import Guard
 from agentnode.replay.changes.past import CHILD
+from agentnode.replay.checkpoints.loops import current_loop_call
+from agentnode.replay.checkpoints.rounds import DROPPED_OUTPUT, STALE_ROUND, Rounds
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
@@ -106,7 +108,7 @@ class Run:
         self._broken: ReplayError | None = None
         self._escaped: BaseException | None = None
         self.has_ended = False
-        self._has_warned = False
+        self._warned: set[str] = set()
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
@@ -114,6 +116,8 @@ class Run:
         self.source = self._new_source = source if held.claim.feature_level >= WAITS_LEVEL else ""
         self.guard: Guard | None = None
         self.checkpoint = checkpoint_mark(held.claim.checkpoint)
+        self.has_read_checkpoint = False
+        self._rounds: Rounds | None = None
         self.has_uncommitted_steps = False
         self.running_effects: set[asyncio.Future[None]] = set()
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
@@ -228,6 +232,8 @@ class Run:
         finally:
             if self.output is not None:
                 self.output.close()
+                if self._rounds is not None and self.output.has_dropped:
+                    self.warn_once("output", DROPPED_OUTPUT)
             self.branches.close()
             self._raised.clear()
             self._escaped = None
@@ -268,7 +274,20 @@ class Run:
         """Return where the current call is made. A step passes its function."""
         scope = current_step()
         own = scope if scope is not None and scope.owner is self else None
-        return self.branches.origin(own, "" if function is None else name_of(function))
+        origin = self.branches.origin(own, "" if function is None else name_of(function))
+        return origin if self._rounds is None else origin._replace(loop=current_loop_call())
+
+    def read_checkpoint(self) -> bytes:
+        """Return the checkpoint. From now on, the handler may skip recorded calls."""
+        data = self.held.claim.checkpoint
+        with self._lock:
+            if data and not self.has_read_checkpoint:
+                mark = checkpoint_mark(data)
+                self._rounds = Rounds(self.history, self._matcher, self.branches, mark)
+                if self.guard is not None:
+                    self.guard.past.skip_to_checkpoint()
+            self.has_read_checkpoint = True
+        return data
 
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
         """Return a call of an async handler, and note it if a thread has made it."""
@@ -294,13 +313,15 @@ class Run:
             described = ("", "")
             if call.function is not None:
                 described = self._describer.function(call.function, call.args)
-            marks = self._marks(origin) if self.source and call.kind is Kind.STEP else ""
+            marks = self._marks(call, origin)
             cleanup = "x" if origin.cleanup else ""
             hints = Hints(origin.site, origin.branch, *described, cleanup, marks)
         is_exclusive = call.kind is not Kind.WAIT and (call.named or self.in_threads)
         with self._lock:
             if is_exclusive and (call.kind, call.identity) in self._exclusive:
                 raise StepRunningError(call.identity)
+            if self._rounds is not None and not call.named:
+                self._rounds.skip_before(call, origin, self.checkpoint)
             try:
                 found = self._matcher.count(call, hints, origin.callers)
             except ReplayError as error:
@@ -313,14 +334,20 @@ class Run:
         self.order.activity()
         return found
 
-    def _marks(self, origin: Origin) -> str:
+    def _marks(self, call: Call, origin: Origin) -> str:
+        resumable = "r" if self.has_read_checkpoint else ""
+        if not self.source or call.kind is not Kind.STEP:
+            return resumable and str(Marks(checkpoint=self.checkpoint, resumable=resumable))
         order = "" if self.in_threads or self.branches.alone else str(origin.order)
-        if not (order or origin.inside or self.checkpoint or self._new_source):
+        if not (order or origin.inside or self.checkpoint or self._new_source or resumable):
             return ""
-        return str(Marks(order, scope_mark(origin.inside), self.checkpoint, self._new_source))
+        scope = scope_mark(origin.inside)
+        return str(Marks(order, scope, self.checkpoint, self._new_source, resumable))
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit | None:
         """Note that a call has got its slot. Return what the guard needs, if there is one."""
+        if self._rounds is not None and self._rounds.may_be_stale(slot, origin, self.checkpoint):
+            self.warn_once("round", f"{call} {STALE_ROUND}")
         if self.guard is None and not (origin.cleanup and self.source):
             return None
         with self._lock:
@@ -381,13 +408,18 @@ class Run:
 
     def check_arguments(self, call: Call, origin: Origin) -> None:
         """Warn about a step that has changed its arguments, which a replay does not do."""
-        if not self._has_warned and has_changed_arguments(call, origin.inside):
-            self._has_warned = True
-            structlog.get_logger("agentnode.task").warning(
+        if "arguments" not in self._warned and has_changed_arguments(call, origin.inside):
+            self.warn_once(
+                "arguments",
                 f"the arguments of {call} changed while it ran. A replayed step changes nothing, so"
                 " later steps would get other arguments and run again: return the new value",
-                **self.held.log_fields,
             )
+
+    def warn_once(self, subject: str, text: str) -> None:
+        """Log a warning, unless this run has already logged one on the subject."""
+        if subject not in self._warned:
+            self._warned.add(subject)
+            structlog.get_logger("agentnode.task").warning(text, **self.held.log_fields)
 
     def replay_output(self, slot: Slot) -> None:
         """Restore the durable output of a call that does not run again."""

@@ -157,6 +157,24 @@ class Comparison:
                 break
         return found
 
+    def before_checkpoint(self, visit: Visit, until: float) -> list[Fact]:
+        """Return the outcomes from before the checkpoint that a new call may have replaced:
+        those with its function or its arguments."""
+        return [
+            fact
+            for fact in self._past.skipped
+            if fact.position <= until
+            and not (fact.slot.taken or fact.is_optional or self.is_foreign(fact, visit))
+            and fact.marks.scope == visit.scope
+            and (fact.function == visit.function or visit.has_arguments_of(fact))
+        ]
+
+    def is_redeployed(self, fact: Fact, visit: Visit) -> bool:
+        """Return whether the handler's file or a function that leads to the call was edited."""
+        recorded, site = fact.slot.address.hints.site, visit.origin.site
+        is_edited = recorded != site and not differ_in_unchanged_code(recorded, site)
+        return fact.source not in ("", self._source) or (is_edited and self.is_own(fact, visit))
+
     def _is_expected(self, fact: Fact, visit: Visit) -> bool:
         if fact.position <= visit.passed or self.is_foreign(fact, visit):
             return False
@@ -168,7 +186,8 @@ class Comparison:
             return False  # an older thread may lag behind, but its pool may also have new work
         if fact.is_optional and not self._binds_retry(fact, visit):
             return False
-        if self._past.checkpoint and self._ends_earlier_round(fact, visit):
+        is_current = fact.marks.checkpoint == self._past.checkpoint
+        if self._past.has_skipped and is_current and self._ends_earlier_round(fact, visit):
             return False
         return bool(fact.source) or not self._may_be_nested(fact, visit)
 

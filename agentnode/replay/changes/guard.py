@@ -55,6 +55,8 @@ class _Run(Protocol):
 
     def check(self) -> None: ...
 
+    def warn_once(self, subject: str, text: str) -> None: ...
+
     async def park(self, origin: Origin) -> None: ...
 
 
@@ -71,6 +73,7 @@ class Guard:
         self._skipping: list[Visit] = []  # all of them
         self._active: set[Visit] = set()  # the handler's own open calls, except waits
         self._doubting: set[Visit] = set()  # the calls that wait in `_certain`
+        self._after_skip: dict[str, Visit] = {}  # by site, the first new call after a checkpoint
         self._loops: dict[object, Visit] = {}
         self._volatile: set[str] = set()  # sites whose arguments vary without changing the outcome
         self._trying: dict[Visit, None] = {}  # changed steps whose outcomes are still unknown
@@ -193,6 +196,40 @@ class Guard:
             if not visit.rivals and visit.slot.scope not in self._accepted:
                 self._note_skipped(visit, until)
             await self._insert(visit)
+        if self.past.skipped and visit.function and not visit.rivals:
+            await self._compare_with_skipped(visit)
+
+    async def _compare_with_skipped(self, visit: Visit) -> None:
+        """A new call after a checkpoint is usually the next piece of work. It is a change only if
+        the run then replays a commitment, which `_check_skipped` detects."""
+        is_next_round = visit.origin.loop is not None or visit.origin.site in self._after_skip
+        if is_next_round or visit.slot.scope in self._accepted:
+            return
+        self._after_skip[visit.origin.site] = visit
+        found = self._comparison.before_checkpoint(visit, self.past.horizon)
+        if any(self._comparison.is_redeployed(fact, visit) for fact in found):
+            await self._insert(visit)
+
+    async def _check_skipped(self, commitment: Visit) -> None:
+        position = self.past.commitments.get(commitment.slot.scope, 0)
+        for visit in self._after_skip.values():
+            if self._run.branches.is_unrelated(commitment.origin.branch, visit.origin.branch):
+                continue
+            facts = self._comparison.before_checkpoint(visit, position)
+            if found := [one for one in facts if self._comparison.is_redeployed(one, visit)]:
+                likely = self._comparison.counterparts(visit, found)
+                change = parking.changed_call(visit, found[0], likely, "has other arguments")
+                if found[0].function != visit.function:
+                    change = parking.replaced_steps([visit], found)
+                await self._park(commitment, change)
+            elif any(self._comparison.is_same_code(one, visit) for one in facts):
+                # This may also be the next round of a loop, which must not be parked.
+                self._run.warn_once(
+                    "round",
+                    f"{visit} ran with other arguments than before the checkpoint, but"
+                    f" {commitment.call} replays its earlier outcome. Read settings in a step, and"
+                    " give the calls of a loop a key that includes the round",
+                )
 
     def _note_skipped(self, visit: Visit, until: float) -> None:
         origin = visit.origin
@@ -261,11 +298,13 @@ class Guard:
 
     def must_confirm(self, visit: Visit) -> bool:
         """Return whether a call needs `confirm`."""
-        return bool(visit.rivals or (self._added and visit.commits and not visit.is_new))
+        has_new_calls = self._added or self._after_skip
+        return bool(visit.rivals or (has_new_calls and visit.commits and not visit.is_new))
 
     async def confirm(self, visit: Visit, outcome: bytes | None) -> None:
         """Return if the handler may see an outcome. None stands for an exception."""
         if not visit.rivals:
+            await self._check_skipped(visit)
             await self._check_replaced(visit, self.past.commitments.get(visit.slot.scope, 0))
             return
         rivals, visit.rivals = visit.rivals, []

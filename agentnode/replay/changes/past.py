@@ -51,6 +51,7 @@ class Fact:
     is_optional: bool  # it followed a failure, so unchanged code may take another path
     is_replaced: bool = False  # a changed call of this run has the same outcome
     is_off_path: bool = False
+    is_skipped: bool = False  # it precedes a checkpoint that the handler has read
 
     @property
     def position(self) -> int:
@@ -58,8 +59,8 @@ class Fact:
 
     @property
     def is_open(self) -> bool:
-        """True while no call of this run has taken it."""
-        return not (self.slot.taken or self.is_replaced)
+        """True while no call of this run has taken it, although one should."""
+        return not (self.slot.taken or self.is_replaced or self.is_skipped)
 
 
 class Past:
@@ -100,8 +101,22 @@ class Past:
         self.facts = dict(self._read_facts())
         self._open: dict[str, list[Fact]] = defaultdict(list)  # by scope, newest first
         for call, fact in reversed(self.facts.items()):
-            if call not in self.off_path and self.checkpoint in ("", fact.marks.checkpoint):
+            if call not in self.off_path:
                 self._open[fact.marks.scope].append(fact)
+        self.has_skipped = False
+        self.skipped: list[Fact] = []  # oldest first
+
+    def skip_to_checkpoint(self) -> None:
+        """Stop expecting the calls that the handler may skip, now that it knows its checkpoint."""
+        self.has_skipped = True
+        kept = set(self.kept.values())
+        paired = {pair["recorded"] for note in self.keeps for pair in note["pairs"]}
+        for call, fact in self.facts.items():
+            if fact.marks.checkpoint == self.checkpoint or call in self.off_path:
+                continue
+            if fact.is_open and call not in kept and fact.position not in paired:
+                fact.is_skipped = True
+                self.skipped.append(fact)
 
     def open_facts(self, scope: str, until: float = math.inf) -> Iterator[Fact]:
         """Yield the facts on the path that no call has taken, oldest first."""

@@ -298,7 +298,7 @@ async def test_steps_with_a_key_and_steps_inside_finished_ones_are_not_compared(
     assert await app.result() == ["c 3", "a 1", "a 2"]
 
 
-async def test_only_steps_after_the_checkpoint_are_compared(app):
+async def test_a_resumed_loop_is_compared_from_its_checkpoint(app):
     async def body(ctx, prompt):
         for page in range(ctx.checkpoint_json(0), 3):
             text = await ctx.step(app.write, f"{prompt}{page}")

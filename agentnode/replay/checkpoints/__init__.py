@@ -1,0 +1,1 @@
+"""Replay for handlers that skip part of their journal because of a checkpoint."""
