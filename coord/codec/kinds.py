@@ -24,7 +24,7 @@ from coord.codec import (
 )
 from coord.codec.row import Kind, KindError, KindRow
 from coord.codec.schedules import ROWS as SCHEDULE_ROWS
-from coord.codec.tasks import bulk, cache, history, journal, waits
+from coord.codec.tasks import bulk, cache, history, journal, types, waits
 from coord.codec.tasks import commands as tasks
 from coord.codec.topics import commands as topics
 from coord.codec.topics import mailboxes
@@ -50,6 +50,7 @@ DOMAIN_ROWS: Final = (
     auth.ROWS,
     workflows.ROWS,
     deployments.ROWS,
+    types.ROWS,
     SCHEDULE_ROWS,
     boards.ROWS,
     backups.ROWS,

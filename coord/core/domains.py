@@ -34,6 +34,7 @@ from coord.core.schedules.commands import SCHEDULES
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
 from coord.core.state import State
+from coord.core.tasks.declared.commands import TASK_TYPES
 from coord.core.tasks.domain import TASKS
 from coord.core.topics.domain import TOPICS
 from coord.core.waits.commands import WAITS
@@ -55,6 +56,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     BOARDS,
     BULK,
     DEPLOYMENTS,
+    TASK_TYPES,
     SCHEDULES,
     BACKUPS,
     TOPICS,

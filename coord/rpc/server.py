@@ -66,6 +66,7 @@ from coord.rpc.services.tasks.bulk import BulkService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
 from coord.rpc.services.tasks.service import TaskService
+from coord.rpc.services.tasks.types import TaskTypeService
 from coord.rpc.services.topics.mailboxes import MailboxService
 from coord.rpc.services.topics.service import TopicService
 from coord.rpc.services.workflows.service import WorkflowService
@@ -108,6 +109,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     WorkflowService,
     BulkService,
     DeploymentService,
+    TaskTypeService,
     ScheduleService,
     ActivityService,
     KeyHistoryService,

@@ -159,6 +159,8 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Schedules/Trigger": ("submitter", {"name": "s"}),
     "coord.v1.Schedules/Backfill": ("submitter", {"name": "s", "cancel": True}),
     "coord.v1.Schedules/Delete": ("submitter", {"name": "s"}),
+    "coord.v1.TaskTypes/List": ("reader", {}),
+    "coord.v1.TaskTypes/Declare": ("worker", {"queue": "q", "fingerprint": "f"}),
     "coord.v1.Deployments/List": ("reader", {}),
     "coord.v1.Deployments/Set": ("operator", {"version": "1"}),
     "coord.v1.Deployments/Move": ("operator", {"source": "1"}),

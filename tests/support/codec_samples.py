@@ -76,6 +76,8 @@ from coord.core.tasks.commands.reports import (
     ReleaseTasks,
 )
 from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
+from coord.core.tasks.declared import records as declared
+from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedAck
 from coord.core.tasks.mail import Restart
@@ -106,6 +108,7 @@ from coord.pb import (
     scheduling_pb2,
     session_pb2,
     task_pb2,
+    task_type_pb2,
     topic_pb2,
     wait_pb2,
     workflow_pb2,
@@ -493,6 +496,65 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         EraseRuns("t1", queue="q"),
     ),
     **SCHEDULE_SAMPLES,
+    K.DECLARE_TASK_TYPES: (
+        task_type_pb2.DeclareTaskTypesRequest(
+            header=HEADER,
+            queue="q",
+            version="2",
+            fingerprint="f",
+            types=[
+                task_type_pb2.TaskType(
+                    name="t",
+                    aliases=["u"],
+                    description="d",
+                    payload_schema="{}",
+                    result_schema="true",
+                    options=task_pb2.TaskSpec(priority=1),
+                    rate_limit="q/t",
+                    parameters=[
+                        task_type_pb2.TaskParameter(
+                            name="a", required=True, keyword_only=True, list_depth=1
+                        )
+                    ],
+                    from_arguments=[
+                        task_type_pb2.ArgumentOption(
+                            option="fairness_key",
+                            path=[task_type_pb2.ArgumentStep(names=["a"], fallback="x")],
+                            is_uuid=True,
+                            spellings={"r": "R"},
+                        )
+                    ],
+                )
+            ],
+        ),
+        DeclareTaskTypes(
+            "q",
+            "2",
+            "f",
+            (
+                declared.TaskType(
+                    "t",
+                    TaskSpec("", b"", priority=1),
+                    declared.Binding(
+                        (declared.Parameter("a", True, True, 1),),
+                        (
+                            declared.ArgumentOption(
+                                "fairness_key",
+                                (declared.ArgumentStep(("a",), "x"),),
+                                True,
+                                (("r", "R"),),
+                            ),
+                        ),
+                    ),
+                    ("u",),
+                    "q/t",
+                    "d",
+                    "{}",
+                    "true",
+                ),
+            ),
+        ),
+    ),
     K.SET_DEPLOYMENT: (
         deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", share=10),
         SetDeployment("2", 10),

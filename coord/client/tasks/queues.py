@@ -9,6 +9,7 @@ from typing import Any
 
 from coord.client.context import ClientContext
 from coord.client.scheduling_types import ActivityPoint, QueueStats
+from coord.client.tasks.task_types import TaskType, list_types
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
@@ -72,6 +73,13 @@ class Queues:
             if info.queue == queue:
                 return _queue(info)
         raise NotFoundError(f"queue {queue!r} not found", "QUEUE_NOT_FOUND")
+
+    async def task_types(
+        self, queue: str = "", *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[TaskType]:
+        """Return the task types that workers have declared in one queue or in all, sorted by queue,
+        name and version. A task that is submitted by name gets their options."""
+        return await list_types(self._core, queue, stale, timeout_ms)
 
     async def stats(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None

@@ -41,6 +41,12 @@ class Limits:
     max_worker_types: int = 1_000
     max_weights: int = 1_000  # per request
     max_classes_per_queue: int = 1_000  # distinct types and requirements of unfinished tasks
+    # ---- declared task types (level 9)
+    max_declaration_bytes: int = 1_048_576  # the task types that a worker declares in one queue
+    max_declarations_per_queue: int = 128  # workers with equal task types share one
+    max_declarations: int = 10_000  # of all queues
+    max_declared_bytes: int = 67_108_864  # all declarations together
+    idle_declaration_ms: int = 604_800_000  # without workers, before it may be evicted
     # ---- placement between workers (level 4)
     max_gang_tasks: int = 128
     max_matched_claims: int = 128  # claims answered by one match

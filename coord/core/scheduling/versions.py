@@ -131,6 +131,15 @@ class Versions:
         routed = self.routed.get(queue[0], ())
         return self._next_of([one for one in routed if one.handles(queue[1], kind)])
 
+    def predict_route(self, queue: Name, kind: str, turns: dict[Name, int]) -> str:
+        """Return what `route_task` will, but count the turn in `turns` instead of the state."""
+        versions = [one for one in self.routed.get(queue[0], ()) if one.handles(queue[1], kind)]
+        if len(versions) < 2:
+            return versions[0].name[1] if versions else ""
+        name = _most_due(versions, turns).name
+        turns[name] = turns.get(name, 0) + 1
+        return name[1]
+
     def route_like(self, version: Version) -> str:
         """Return the version that the shares give a new run of this version's application."""
         routed = self.routed.get(version.name[0], ())
@@ -140,10 +149,7 @@ class Versions:
         """Choose by weighted turns, so that shares are exact even for a few runs."""
         if len(versions) < 2:
             return versions[0].name[1] if versions else ""
-        best = versions[0]
-        for one in versions[1:]:
-            if (2 * one.started + 1) * best.share < (2 * best.started + 1) * one.share:
-                best = one
+        best = _most_due(versions, {})
         self.known.edit(best.name).started += 1
         return best.name[1]
 
@@ -196,6 +202,16 @@ class Versions:
         for one in idle[: max(0, over, len(idle) - IDLE_VERSIONS_KEPT)]:
             self.size -= self.known.remove(one.name).size
         return None
+
+
+def _most_due(versions: list[Version], turns: dict[Name, int]) -> Version:
+    """Return the version that is furthest below its share, after further `turns`."""
+    best, least = versions[0], 0
+    for one in versions:
+        weight = 2 * (one.started + turns.get(one.name, 0)) + 1
+        if not least or weight * best.share < least * one.share:
+            best, least = one, weight
+    return best
 
 
 def version_in(needs: Needs | None) -> str:

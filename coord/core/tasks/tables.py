@@ -19,6 +19,7 @@ from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
+from coord.core.tasks.declared.state import Declarations
 from coord.core.tasks.extensions import Extensions
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
@@ -61,6 +62,7 @@ class TaskTables:
         "boards",
         "cache",
         "compact_after",
+        "declared",
         "elsewhere",
         "end_watchers",
         "extensions",
@@ -119,6 +121,7 @@ class TaskTables:
         self.namespace_quotas: Table[str, NamespaceQuota] = Table(
             "namespace_quotas", encode_namespace_quota, decode_namespace_quota, place=220
         )
+        self.declared = Declarations()  # `coord.core.tasks.declared` lists its tables
         self.family = Family()  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.blobs` these
         self.extensions = Extensions()  # and `coord.core.extensions` these

@@ -23,7 +23,7 @@ _READ: Final = re.compile(
     r"|Status|NodeStatus|NodeDigest|BackupBarrier)([A-Z].*)?"
 )
 _TIED_TO_SESSION: Final = (
-    *("/coord.v1.Tasks/Claim", "/coord.v1.Scheduling/SetWorker"),
+    *("/coord.v1.Tasks/Claim", "/coord.v1.Scheduling/SetWorker", "/coord.v1.TaskTypes/Declare"),
     *("/coord.v1.Locks/Acquire", "/coord.v1.Locks/Join", "/coord.v1.Locks/Leave"),
 )
 _PUBLIC: Final = ("/coord.v1.Auth/Login", "/coord.v1.Auth/GetRoots")

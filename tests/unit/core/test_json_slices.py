@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coord.core.workflows.data.json_text import MAX_DEPTH, elements_of, value_at
+from coord.core.base.json_values import MAX_DEPTH
+from coord.core.workflows.data.json_text import elements_of, value_at
 from coord.workflow.arguments import field_of
 
 TEXT = st.text('a"\\[]{},: é', max_size=4)

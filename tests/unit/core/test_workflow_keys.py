@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from coord.codec.workflows.definitions import canonical, definition_in
+from coord.core.base.json_values import MISSING
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Batch, Request
@@ -20,7 +21,7 @@ from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.data.json_text import MISSING, Reader
+from coord.core.workflows.data.json_text import Reader
 from coord.core.workflows.definitions.model import (
     Argument,
     ArgumentKind,

@@ -311,6 +311,7 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
     if not remaining:
         forget_reorder(tables, name)
         leave_namespace(tables, tables.queues.remove(name))
+        tables.declared.remove_idle(name)
         forget_retries(tables, name)
         forget_turns(tables.scheduling, name)
         tables.history.erase(ctx, Erasure(ctx.namespace, queue=command.queue))

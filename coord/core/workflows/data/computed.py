@@ -7,35 +7,24 @@ task must not run without the key that protects it."""
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any
 
 from coord.core.base.bounds import validate_name
 from coord.core.base.context import Context
-from coord.core.base.limits import LIMITS
+from coord.core.base.json_values import LARGE, MISSING, milliseconds_of
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
+from coord.core.tasks.computed import DELAY, Values, with_values
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.conditions import fact_of
-from coord.core.workflows.data.json_text import LARGE, MISSING, Reader
+from coord.core.workflows.data.json_text import Reader
 from coord.core.workflows.data.reading import are_at_hand, too_much_to_read
 from coord.core.workflows.data.results import has_list, single_result
-from coord.core.workflows.definitions.model import (
-    DELAY,
-    SLEEP,
-    Argument,
-    ArgumentKind,
-    Values,
-    options_of,
-    with_values,
-)
+from coord.core.workflows.definitions.model import SLEEP, Argument, ArgumentKind, options_of
 from coord.core.workflows.errors import bad_option
 from coord.core.workflows.state.holding import values_in
 from coord.core.workflows.state.records import Parts, Workflow
 from coord.core.workflows.state.tables import FlowTables
-
-_DATE_UNITS_MS: Final = {"Y": 365 * 86_400_000, "D": 86_400_000}
-_TIME_UNITS_MS: Final = {"H": 3_600_000, "M": 60_000, "S": 1_000}
-_MAX_DELAY_LENGTH: Final = 40  # characters
 
 
 def values_of_input(
@@ -135,7 +124,7 @@ def _converted(options: tuple[Argument, ...], found: list[Any]) -> Values | Reje
         if value is MISSING:
             return bad_option(one.name, _source_of(one), "missing")
         is_delay = one.name in {DELAY, SLEEP}
-        converted = _milliseconds(value) if is_delay else _text(value)
+        converted = milliseconds_of(value) if is_delay else _text(value)
         if converted is None:
             return bad_option(one.name, _source_of(one), "delay" if is_delay else "key")
         values[one.name] = converted
@@ -150,33 +139,6 @@ def _text(value: Any) -> str | None:
     if not isinstance(value, str | int) or validate_name("key", str(value), empty_allowed=True):
         return None
     return str(value)
-
-
-def _milliseconds(value: Any) -> int | None:
-    if value is None:
-        return 0
-    if isinstance(value, str) and len(value) <= _MAX_DELAY_LENGTH and value.isascii():
-        value = int(value) if value.isdigit() else _duration_ms(value)
-    if isinstance(value, bool) or not isinstance(value, int | float):
-        return None
-    return int(-(-value // 1)) if 0 <= value <= LIMITS.max_duration_ms else None
-
-
-def _duration_ms(text: str) -> int | None:
-    """Read an ISO 8601 duration, as pydantic writes a timedelta: P1DT2H30.5S."""
-    if not text.startswith("P") or text in {"P", "PT"}:
-        return None
-    date, _, time = text[1:].partition("T")
-    total_ms = 0
-    for rest, units in (date, _DATE_UNITS_MS), (time, _TIME_UNITS_MS):
-        left = rest
-        for unit, unit_ms in units.items():
-            number, found, after = left.partition(unit)
-            if found and number.replace(".", "", 1).isdigit():
-                total_ms, left = total_ms + round(float(number) * unit_ms), after
-        if left:
-            return None
-    return total_ms
 
 
 def _source_of(one: Argument) -> str:

@@ -1,37 +1,28 @@
 """Deterministic reading of JSON text: values for keys, labels and delays, and slices for maps.
 
-The outcome depends on the text alone. The interpreter's limits on recursion and on the digits of
-integers differ between servers, so neither is ever reached: the nesting depth is checked before
-parsing, and whole numbers are never converted to integers. Slices are cut out of the text rather
+The outcome depends on the text alone. See `coord.core.base.json_values`.
+Slices are cut out of the text rather
 than encoded again, so they keep their bytes."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from itertools import accumulate, islice
+from itertools import islice
 from json import JSONDecoder
 from json.decoder import WHITESPACE  # type: ignore[attr-defined]
 from typing import Any, Final
 
 from coord.core.base.context import Context
+from coord.core.base.json_values import LARGE, MISSING, is_too_deep, parse_json, value_below
 from coord.core.base.values import Value
 from coord.core.workflows.data.reading import plain
 from coord.core.workflows.state.records import Part, Parts
 from coord.pointers import MARK
 
-MISSING: Final = object()
-LARGE: Final = object()
-"""In place of a value that contains pointers, and of everything within it."""
-
-MAX_DEPTH: Final = 100
 _DECODER: Final = JSONDecoder(parse_int=float)
 _MAX_MEMBERS: Final = 10_000  # of the objects and lists along a path, together
 _MAX_CHARACTERS: Final = 8 << 20  # likewise: each step reads its part of the text again
-_MAX_INDEX_DIGITS: Final = 9
 _BYTES_A_STEP: Final = 1_500  # of `Context.steps_left`: to read so many takes as long
-_NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'[]{}"'))
-_DEPTH_CHANGE: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
 class Reader:
@@ -48,20 +39,15 @@ class Reader:
         if data is None:
             return MISSING
         if isinstance(data, tuple):
-            return _at(self._composed(data), path)
-        return _at(self._parse(plain(self._ctx, data)), path)
+            return value_below(self._composed(data), path)
+        return value_below(self._parse(plain(self._ctx, data)), path)
 
     def _parse(self, data: bytes) -> Any:
         if MARK in data:
             return LARGE
         if data not in self._parsed:
             self._ctx.steps_left -= len(data) // _BYTES_A_STEP
-            try:
-                text = (data or b"null").decode()
-                found = MISSING if _is_too_deep(data) else json.loads(text, parse_int=str)
-            except ValueError:
-                found = MISSING
-            self._parsed[data] = found
+            self._parsed[data] = parse_json(data)
         return self._parsed[data]
 
     def _composed(self, parts: Parts) -> Any:
@@ -83,31 +69,6 @@ class Reader:
         return self.value(part.value, part.field)
 
 
-def _is_too_deep(data: bytes) -> bool:
-    """Return whether JSON text has more than `MAX_DEPTH` levels of nesting."""
-    if data.count(b"[") + data.count(b"{") <= MAX_DEPTH:
-        return False
-    signs = data.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NOT_STRUCTURE)
-    brackets = b"".join(signs.split(b'"')[::2])  # without those in strings
-    return max(accumulate(map(_DEPTH_CHANGE.__getitem__, brackets)), default=0) > MAX_DEPTH
-
-
-def _at(value: Any, path: str) -> Any:
-    """Follow a path as `coord.workflow.arguments.field_of` does."""
-    while path and value is not LARGE:
-        if isinstance(value, dict) and path in value:
-            return value[path]
-        step, _, path = path.partition(".")
-        is_index = step.isascii() and step.isdigit() and len(step) <= _MAX_INDEX_DIGITS
-        if isinstance(value, dict) and step in value:
-            value = value[step]
-        elif isinstance(value, list) and is_index and int(step) < len(value):
-            value = value[int(step)]
-        else:
-            return MISSING
-    return value
-
-
 def is_list(data: bytes) -> bool:
     """Return whether JSON text begins as a list does."""
     return data.lstrip()[:1] == b"["
@@ -120,7 +81,7 @@ def is_null(data: bytes) -> bool:
 
 def elements_of(data: bytes, limit: int) -> list[bytes] | None:
     """Return the first `limit` elements of a JSON list; None if the text is not a list."""
-    if not is_list(data) or _is_too_deep(data):
+    if not is_list(data) or is_too_deep(data):
         return None
     try:
         return [value.encode() for _, value in islice(_members(data.decode()), limit)]
@@ -131,7 +92,7 @@ def elements_of(data: bytes, limit: int) -> list[bytes] | None:
 def value_at(data: bytes, path: str) -> bytes | None:
     """Return the value at a dotted path; None if there is none, or if it is too expensive to reach.
     A field whose name is the whole path takes precedence, and numbers index lists."""
-    if _is_too_deep(data):
+    if is_too_deep(data):
         return None
     members_left, characters_left = _MAX_MEMBERS, _MAX_CHARACTERS
     try:

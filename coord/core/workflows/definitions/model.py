@@ -5,14 +5,10 @@ cycle."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import replace
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from coord.core.base.values import Value
-from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
-from coord.core.scheduling.needs import Needs
 from coord.core.tasks.spec import TaskSpec
 
 FactValue = str | int | float | bool
@@ -256,52 +252,16 @@ def queues_of(nodes: tuple[Node, ...]) -> set[str]:
     return {spec.queue for spec in specs if isinstance(spec, TaskSpec)}
 
 
-# The names of the options that `Node.computed` and `Keys.computed` can set.
-CONCURRENCY: Final = "concurrency_key"
-FAIRNESS: Final = "fairness_key"
-AFFINITY: Final = "affinity_key"
-DELAY: Final = "delay_ms"
+# `Node.computed` can set this option, and those in `coord.core.tasks.computed`.
 SLEEP: Final = "sleep_ms"
-LABEL: Final = "labels."
 UNDO: Final = "compensate."
 """The prefix of the options of a node's compensation."""
-
-Values = Mapping[str, Any]
-"""Text for keys and labels, and milliseconds for delays, by the names of the options."""
 
 
 def options_of(computed: tuple[Argument, ...], *, undo: bool) -> tuple[Argument, ...]:
     """Return the options of a node's own work, or those of its compensation."""
     found = [one for one in computed if one.name.startswith(UNDO) == undo]
     return tuple([one._replace(name=one.name.removeprefix(UNDO)) for one in found])
-
-
-def with_values(spec: TaskSpec, values: Values) -> TaskSpec:
-    """Return a task with these options. An empty key also clears the options that depend on it."""
-    needs = spec.needs or Needs()
-    if CONCURRENCY in values:
-        key = values[CONCURRENCY]
-        needs = needs._replace(
-            concurrency_key=key,
-            concurrency_limit=(needs.concurrency_limit or 1) if key else 0,
-            concurrency_strategy=needs.concurrency_strategy if key else 0,
-        )
-    if AFFINITY in values:
-        key = values[AFFINITY]
-        wait_ms = (needs.affinity_wait_ms or DEFAULT_WAIT_MS) if key else 0
-        needs = needs._replace(affinity_key=key, affinity_wait_ms=wait_ms)
-    needs = needs._replace(fairness_key=values.get(FAIRNESS, needs.fairness_key))
-    labels = {
-        name.removeprefix(LABEL): value
-        for name, value in values.items()
-        if name.startswith(LABEL) and value
-    }
-    return replace(
-        spec,
-        needs=needs if any(needs) else None,
-        labels={**spec.labels, **labels},
-        delay_ms=values.get(DELAY, spec.delay_ms),
-    )
 
 
 def values_in_node(node: Node) -> list[Value]:

@@ -21,15 +21,11 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import inline_only, size_of
 from coord.core.scheduling.needs import Needs, check_amounts, check_needs
+from coord.core.tasks.computed import AFFINITY, CONCURRENCY, DELAY, FAIRNESS, LABEL, with_values
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.workflows.definitions.graph import needed_of
 from coord.core.workflows.definitions.model import (
-    AFFINITY,
-    CONCURRENCY,
-    DELAY,
-    FAIRNESS,
-    LABEL,
     NODE_ARGUMENTS,
     SLEEP,
     UNDO,
@@ -55,7 +51,6 @@ from coord.core.workflows.definitions.model import (
     facts_in,
     lists_of,
     options_of,
-    with_values,
 )
 
 _MAX_WINDOW: Final = 10_000

@@ -19,9 +19,9 @@ from coord.core.base.lines import Line
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
+from coord.core.tasks.computed import CONCURRENCY, FAIRNESS
 from coord.core.tasks.queues.turns import MAX_CALLERS, caller_of
 from coord.core.workflows.data.computed import values_of_input
-from coord.core.workflows.definitions.model import CONCURRENCY, FAIRNESS
 from coord.core.workflows.state.history import note
 from coord.core.workflows.state.records import (
     TERMINAL,

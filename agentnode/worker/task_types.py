@@ -1,0 +1,190 @@
+"""A worker declares its task types, so that tasks that are submitted by name get their options.
+
+It first sends only a fingerprint, which is enough for all but the first worker of a build. A
+declaration belongs to a session, so it is repeated in each new one. A failure never stops the
+worker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import inspect
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import structlog
+
+from agentnode.base.declarations import Declaration
+from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.base.prerequisites import Prerequisites, limits_defined
+from agentnode.handler.registry import Handler, Registry
+from coord.client import Client, NotFoundError, Rate
+from coord.client.tasks.task_types import declare_types
+from coord.pb import task_type_pb2 as pb
+
+_RETRY_S: Final = 0.5
+_OLD_CLUSTER_S: Final = 5.0
+_REFUSED_S: Final = 60.0
+_OLD_CLUSTER: Final = ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
+_MAX_DESCRIPTION_CHARS: Final = 4_000
+
+log = structlog.get_logger("agentnode.task_types")
+
+
+@dataclass(slots=True)
+class _Catalog:
+    """The types of one queue. `session_id` is the session that has declared them."""
+
+    request: pb.DeclareTaskTypesRequest
+    rates: Mapping[str, Rate]
+    session_id: int = 0
+    refusal: str = ""
+
+
+class TypeDeclarer:
+    """Declares the handlers of a registry in a worker's queues."""
+
+    def __init__(self, client: Client, registry: Registry | None, queues: Sequence[str]) -> None:
+        self.tried = asyncio.Event()  # each queue has had its first attempt
+        self._client, self._registry, self._queues = client, registry, queues
+        self._connected = asyncio.Event()
+
+    def connected(self) -> None:
+        """Note that the worker has a new stream, and so perhaps a new session."""
+        self._connected.set()
+
+    async def run(self) -> None:
+        """Keep the types declared, until cancelled."""
+        try:
+            catalogs = await _catalogs(self._registry, self._queues) if self._registry else []
+            while catalogs:
+                self._connected.clear()
+                waits = await asyncio.gather(*map(self._attempt, catalogs))
+                self.tried.set()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(filter(None, waits), default=None)):
+                        await self._connected.wait()
+        except Exception:
+            log.exception("could not declare task types")
+        finally:
+            self.tried.set()
+
+    async def _attempt(self, catalog: _Catalog) -> float:
+        """Return after how many seconds to try again, or 0."""
+        if catalog.session_id and catalog.session_id == self._client.session_id:
+            return 0
+        try:
+            session_id = await self._client.open_session()
+            await self._declare(catalog)
+        except CoordError as error:
+            is_old = error.reason in _OLD_CLUSTER
+            if is_worth_repeating(error) and not is_old:
+                return _RETRY_S
+            if catalog.refusal != error.reason:
+                catalog.refusal = error.reason
+                log.warning(
+                    "could not declare task types, so tasks submitted by name may lack their options",
+                    queue=catalog.request.queue,
+                    error=str(error),
+                )
+            return _OLD_CLUSTER_S if is_old else _REFUSED_S
+        catalog.session_id = session_id
+        return 0
+
+    async def _declare(self, catalog: _Catalog) -> None:
+        core, whole = self._client._core, catalog.request
+        short = pb.DeclareTaskTypesRequest(queue=whole.queue, fingerprint=whole.fingerprint)
+        is_new = not (await declare_types(core, short)).declared
+        for name, rate in catalog.rates.items():
+            await self._define_rate(whole, name, rate, is_new=is_new)
+        if not is_new:
+            return
+        try:
+            reply = await declare_types(core, whole)
+        except CoordError as error:
+            if error.reason != "TOO_LARGE":
+                raise
+            for one in whole.types:
+                one.description = one.payload_schema = one.result_schema = ""
+            reply = await declare_types(core, whole)
+            log.warning("task types are too large to include their schemas", queue=whole.queue)
+        if reply.earlier_task_ids:
+            log.warning(
+                "tasks were submitted by name before their type was declared, and lack its options",
+                queue=whole.queue,
+                examples=list(reply.earlier_task_ids),
+            )
+
+    async def _define_rate(
+        self, whole: pb.DeclareTaskTypesRequest, name: str, rate: Rate, *, is_new: bool
+    ) -> None:
+        """Create a function's rate limit. Only a new build changes an existing one, so a restart
+        keeps an operator's setting. All versions share the limit, so a canary leaves it alone."""
+        client = self._client
+        try:
+            with contextlib.suppress(NotFoundError):
+                if (await client.limits.get(name)).rate == rate:
+                    return
+                if not is_new or await self._other_version_has_share(whole):
+                    log.warning("limit keeps a rate that differs from the decorator's", limit=name)
+                    return
+            async with limits_defined(client, Prerequisites(rates={name: rate})):
+                pass
+        except CoordError as error:
+            if is_worth_repeating(error):
+                raise
+            log.warning(
+                "could not set a task's rate: use `coord limit set`", limit=name, error=str(error)
+            )
+
+    async def _other_version_has_share(self, whole: pb.DeclareTaskTypesRequest) -> bool:
+        return any(
+            one.share and one.version != whole.version and whole.queue in one.queues
+            for one in await self._client.deployments.list()
+        )
+
+
+async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]:
+    declared = []
+    for handler in registry:
+        declared.append((handler, _declaration(handler)))
+        await asyncio.sleep(0)  # a schema can take milliseconds
+    catalogs, usual = [], registry.queues
+    for queue in dict.fromkeys(queues):
+        request = pb.DeclareTaskTypesRequest(queue=queue, version=registry.version)
+        rates, default = {}, registry.find("", queue)
+        for handler, one in declared:
+            if handler.queue not in ("", queue) and queue in usual:
+                continue
+            request.types.append(one.type)
+            if handler is default:
+                request.types[-1].aliases.append("")
+            if one.rate is not None:
+                name = request.types[-1].rate_limit = f"{queue}/{handler.name}"
+                rates[name] = one.rate
+        content = request.SerializeToString(deterministic=True) + repr(rates).encode()
+        request.fingerprint = hashlib.blake2b(content, digest_size=16).hexdigest()
+        catalogs.append(_Catalog(request, rates))
+    return catalogs
+
+
+def _declaration(handler: Handler) -> Declaration:
+    found = Declaration(pb.TaskType())
+    try:
+        found = handler.declaration() if handler.declaration else found
+    except Exception as error:  # the other handlers are still declared
+        log.warning("could not declare a task's options", type=handler.name, error=str(error))
+    for option, why in found.problems.items():
+        log.warning(
+            "cannot fully declare an option, so tasks submitted by name should set it themselves",
+            type=handler.name,
+            option=option,
+            why=why,
+        )
+    text = inspect.getdoc(handler.function) if inspect.isroutine(handler.function) else ""
+    found.type.name = handler.name
+    found.type.aliases.extend([one for one in handler.aliases if one != handler.name])
+    found.type.description = (text or "")[:_MAX_DESCRIPTION_CHARS].encode(errors="replace").decode()
+    return found

@@ -1,0 +1,131 @@
+"""The task types that workers declare."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Any, Final
+
+from coord.client.context import ClientContext
+from coord.client.tasks.convert import spec_from
+from coord.client.transport.channel import ClientMethod
+from coord.client.transport.stale import Stale
+from coord.pb import common_pb2
+from coord.pb import task_type_pb2 as pb
+from coord.task_options.table import OPTIONS
+
+_SERVICE: Final = "/coord.v1.TaskTypes/"
+DECLARE_TYPES = ClientMethod(
+    _SERVICE + "Declare", pb.DeclareTaskTypesRequest, pb.DeclareTaskTypesResponse, alone=True
+)
+LIST_TYPES = ClientMethod(
+    _SERVICE + "List", pb.ListTaskTypesRequest, pb.ListTaskTypesResponse, alone=True
+)
+_PAGE_TYPES: Final = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class TaskType:
+    """A task type as the workers of one version have declared it."""
+
+    queue: str
+    name: str
+    version: str  # empty without `Agent(version=...)`
+    current: bool  # most new tasks get this version's options
+    workers: int  # connected ones
+    aliases: tuple[str, ...]
+    description: str  # the function's docstring
+    options: Mapping[str, Any]  # fixed values, by the names of `TaskOptions`
+    from_arguments: Mapping[str, str]  # such as {"concurrency_key": "order.account"}
+    payload_schema: Mapping[str, Any] | None  # a JSON Schema; None for bytes, or if unknown
+    result_schema: Mapping[str, Any] | None
+
+
+async def declare_types(
+    core: ClientContext, request: pb.DeclareTaskTypesRequest
+) -> pb.DeclareTaskTypesResponse:
+    """Send a declaration in the client's session."""
+
+    def build(header: common_pb2.RequestHeader) -> pb.DeclareTaskTypesRequest:
+        message = pb.DeclareTaskTypesRequest(header=header)
+        message.MergeFrom(request)
+        return message
+
+    return await core.write(DECLARE_TYPES, build, None)
+
+
+async def list_types(
+    core: ClientContext, queue: str, stale: Stale | None, timeout_ms: int | None
+) -> list[TaskType]:
+    """Read all pages of the listing."""
+    deadline, found = core.deadline(timeout_ms), list[TaskType]()
+    if stale is not None:
+        stale.begin()
+    request = pb.ListTaskTypesRequest(queue=queue, limit=_PAGE_TYPES)
+    while True:
+        reply = await core.ask(LIST_TYPES, request, deadline, stale)
+        found += map(_type_from, reply.types)
+        if not reply.more or not reply.types:
+            return found
+        last = found[-1]
+        request.after_queue, request.after_name = last.queue, last.name
+        request.after_version = last.version
+
+
+def _type_from(info: pb.TaskTypeInfo) -> TaskType:
+    one = info.type
+    paths = {at.option: ".".join(step.names[0] for step in at.path) for at in one.from_arguments}
+    spec, options = spec_from(one.options), dict[str, Any]()
+    for option in OPTIONS:
+        if option.name not in paths and (value := getattr(spec, option.name, None)):
+            options[option.name] = option.words[value] if option.words else value
+    if one.rate_limit:
+        options["limits"] = {one.rate_limit: 1, **options.get("limits", {})}
+    return TaskType(
+        queue=info.queue,
+        name=one.name,
+        version=info.version,
+        current=info.current,
+        workers=info.workers,
+        aliases=tuple(filter(None, one.aliases)),
+        description=one.description,
+        options=options,
+        from_arguments=paths,
+        payload_schema=_schema(one.payload_schema),
+        result_schema=_schema(one.result_schema),
+    )
+
+
+def _schema(text: str) -> Mapping[str, Any] | None:
+    try:
+        schema = json.loads(text, parse_constant=str)
+    except (ValueError, RecursionError):
+        return None
+    return schema if isinstance(schema, dict) else None
+
+
+def options_shown(one: TaskType) -> dict[str, str]:
+    """Return all options of a type as text."""
+    shown = {name: f'key("{path}")' for name, path in one.from_arguments.items()}
+    for name, value in one.options.items():
+        if isinstance(value, Mapping):
+            shown |= {f"{name}.{key}": str(each) for key, each in value.items()}
+        else:
+            shown[name] = ", ".join(value) if isinstance(value, tuple) else str(value)
+    return dict(sorted(shown.items()))
+
+
+def undeclared(types: Sequence[TaskType], queue: str, name: str) -> str:
+    """Return a warning if a type or its queue looks mistyped, and otherwise "". A queue without
+    declarations is not suspicious in itself, because workers need not declare."""
+    queues = [one.queue for one in types if name in (one.name, *one.aliases)]
+    names = list(dict.fromkeys(one.name for one in types if one.queue == queue))
+    if not name or queue in queues or not (queues or names):
+        return ""
+    problem = f"no worker has declared task type {name!r} in queue {queue!r}"
+    if queues:
+        return f"{problem}; did you mean queue {get_close_matches(queue, queues, 1, 0)[0]!r}?"
+    near = get_close_matches(name, names, 1)
+    return f"{problem}; did you mean {near[0]!r}?" if near else problem

@@ -1,0 +1,290 @@
+"""The domain of task types: declaring a catalog, and removing those that are outdated."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.bounds import check_items, invalid, too_large, validate_name
+from coord.core.base.context import Context
+from coord.core.base.invariants import invariant
+from coord.core.base.limits import LIMITS, Limits
+from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected, denied, limit_exceeded, session_required
+from coord.core.base.replies import ReplyKind
+from coord.core.base.table import Table
+from coord.core.domain import CommandSpec, Domain, Holding, under_way
+from coord.core.sessions.state import SessionEnd, known_session
+from coord.core.state import State
+from coord.core.tasks.declared.records import Catalog, TaskType, size_of_types
+from coord.core.tasks.declared.state import DECLARATION, DeclarerKey, precedence
+from coord.core.tasks.declared.validation import check_type
+from coord.core.tasks.records import task_id_of
+from coord.core.tasks.tables import TaskTables
+
+_DECLARER_BYTES: Final = 300
+_TYPE_US: Final = 100
+_SEARCH_US: Final = 2_000
+_TASKS_EXAMINED: Final = 2_000
+_TASKS_REPORTED: Final = 10
+
+
+class TypeTables:
+    """The declarations, which `TaskTables` holds because every submit consults them."""
+
+    __slots__ = ("declared", "tasks")
+
+    def __init__(self, limits: Limits, parts: Mapping[str, Any]) -> None:
+        self.tasks: TaskTables = parts["tasks"]
+        self.declared = self.tasks.declared
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        return self.declared.tables()
+
+
+@dataclass(slots=True)
+class DeclareTaskTypes:
+    """Make a catalog that of the caller's session in a queue. A known one needs no `types`."""
+
+    queue: str
+    version: str
+    fingerprint: str
+    types: tuple[TaskType, ...] = ()
+
+
+class TypesDeclared(NamedTuple):
+    """See coord.v1.DeclareTaskTypesResponse."""
+
+    declared: bool
+    earlier_task_ids: tuple[str, ...] = ()
+
+
+def _validate(command: DeclareTaskTypes, level: int) -> Rejected | None:
+    refused = (
+        validate_name("queue", command.queue)
+        or validate_name("version", command.version, empty_allowed=True)
+        or validate_name("fingerprint", command.fingerprint)
+        or (check_items("types", command.types, check_type) if command.types else None)
+    )
+    if refused is not None:
+        return refused
+    names = [name for one in command.types for name in (one.name, *one.aliases)]
+    if len(set(names)) < len(names):
+        return invalid("types", "types must have distinct names and aliases")
+    size, limit = size_of_types(command.types), LIMITS.max_declaration_bytes
+    return too_large("types", size, limit, "bytes") if size > limit else None
+
+
+def _declare(
+    ctx: Context, tables: TypeTables, command: DeclareTaskTypes
+) -> Rejected | TypesDeclared:
+    if not ctx.session_id:
+        return session_required("declaring_task_types")
+    declared, queue = tables.declared, ctx.name(command.queue)
+    key, declarer = (*queue, command.fingerprint), (ctx.session_id, command.queue)
+    if declared.declarers.get(declarer) == key:
+        return TypesDeclared(declared=True)
+    earlier: tuple[str, ...] = ()
+    if key not in declared.catalogs:
+        if not command.types:
+            return TypesDeclared(declared=False)
+        if refused := _make_room(ctx, tables, queue, size_of_types(command.types)):
+            return refused
+        earlier = _earlier_tasks(tables, queue, command.types)
+        declared.catalogs.insert(key, Catalog(key, command.version, command.types))
+        declared.index(declared.catalogs[key])
+    catalog = declared.catalogs.edit(key)
+    catalog.workers += 1
+    if declarer in declared.declarers:
+        _withdraw(ctx, tables, declarer, SessionEnd.CLOSED)
+    declared.declarers.insert(declarer, key)
+    tables.tasks.sessions.hold(ctx.session_id, DECLARATION, declarer)
+    _touch(ctx, tables, catalog)
+    if catalog.workers == 1:
+        for one in list(declared.ranked[queue]):
+            if not one.workers and _supersedes(ctx, tables, catalog, one):
+                declared.remove(one)
+    return TypesDeclared(declared=True, earlier_task_ids=earlier)
+
+
+def _withdraw(ctx: Context, tables: TypeTables, declarer: DeclarerKey, why: SessionEnd) -> None:
+    declared = tables.declared
+    tables.tasks.sessions.let_go(declarer[0], DECLARATION, declarer)
+    catalog = declared.catalogs.edit(declared.declarers.remove(declarer))
+    catalog.workers -= 1
+    if catalog.workers:
+        return
+    _touch(ctx, tables, catalog)
+    for one in declared.ranked[catalog.key[:2]]:
+        if one.workers and _supersedes(ctx, tables, one, catalog):
+            declared.remove(catalog)
+            return
+
+
+def _touch(ctx: Context, tables: TypeTables, catalog: Catalog) -> None:
+    catalog.revision, catalog.seen_ms = ctx.next_revision(), ctx.now_ms
+    tables.declared.rank(catalog.key[:2])
+
+
+def _supersedes(ctx: Context, tables: TypeTables, live: Catalog, idle: Catalog) -> bool:
+    """Return whether a catalog with workers makes one without obsolete. If it lacks some of the
+    other's types, those may belong to another application, so they get a grace period."""
+    if live.version != idle.version and _is_in_use(tables, idle):
+        return False
+    is_known = (idle.key[0], idle.version) in tables.tasks.scheduling.versions.known
+    shared = sum([one.name in live.by_name for one in idle.types])
+    if shared == len(idle.types) and (live.version == idle.version or not is_known):
+        return True
+    return shared > 0 and _is_stale(ctx, idle)
+
+
+def _is_in_use(tables: TypeTables, catalog: Catalog) -> bool:
+    """Return whether a catalog's version has a share or unfinished runs."""
+    versions, namespace = tables.tasks.scheduling.versions, catalog.key[0]
+    known = versions.known.get((namespace, catalog.version))
+    return (known is not None and known.share > 0) or catalog.version in versions.uses.get(
+        namespace, ()
+    )
+
+
+def _is_stale(ctx: Context, catalog: Catalog) -> bool:
+    return ctx.now_ms - catalog.seen_ms >= ctx.limits.idle_declaration_ms
+
+
+def _make_room(ctx: Context, tables: TypeTables, queue: Name, size: int) -> Rejected | None:
+    """Evict unused catalogs, oldest first. Those of other queues must also be stale, so that one
+    application cannot remove the options of another."""
+    declared, limits = tables.declared, ctx.limits
+    own = declared.ranked.get(queue, [])
+    leaving: list[Catalog] = []
+    if len(own) >= limits.max_declarations_per_queue:
+        leaving = _unused(tables, own)[:1]
+        if not leaving:
+            return limit_exceeded("declarations_in_one_queue", limits.max_declarations_per_queue)
+    extra = len(declared.catalogs) + 1 - len(leaving) - limits.max_declarations
+    excess = declared.size + size - sum([one.size for one in leaving]) - limits.max_declared_bytes
+    if extra > 0 or excess > 0:
+        for one in _unused(tables, declared.catalogs.values()):
+            may_leave = one.key[:2] == queue or _is_stale(ctx, one)
+            if (extra > 0 or excess > 0) and may_leave and one not in leaving[:1]:
+                leaving.append(one)
+                extra, excess = extra - 1, excess - one.size
+    if extra > 0:
+        return limit_exceeded("declarations_of_task_types", limits.max_declarations)
+    if excess > 0:
+        return limit_exceeded("bytes_of_declared_task_types", limits.max_declared_bytes)
+    for one in leaving:
+        declared.remove(one)
+    return None
+
+
+def _unused(tables: TypeTables, catalogs: Iterable[Catalog]) -> list[Catalog]:
+    found = [one for one in catalogs if not one.workers and not _is_in_use(tables, one)]
+    return sorted(found, key=precedence, reverse=True)
+
+
+def _earlier_tasks(tables: TypeTables, queue: Name, types: tuple[TaskType, ...]) -> tuple[str, ...]:
+    """Return some recent tasks that have missed the options of a type that is new."""
+    names = [name for one in types if one.has_options for name in (one.name, *one.aliases)]
+    new = {name for name in names if tables.declared.find(queue, name) is None}
+    tasks = tables.tasks.tasks
+    recent = tasks.records(islice(tasks.keys_between(reverse=True), _TASKS_EXAMINED if new else 0))
+    found = [
+        task_id_of(task.serial)
+        for task in recent
+        if task.type in new and task.queue == queue and not task.options.payload_form
+        if not task.finished
+    ]
+    return tuple(found[:_TASKS_REPORTED])
+
+
+def _queue(command: DeclareTaskTypes) -> str:
+    return command.queue
+
+
+def _queues(state: State, namespace: str, command: DeclareTaskTypes) -> Iterable[Span]:
+    return (only(command.queue),)
+
+
+def _limits(state: State, namespace: str, command: DeclareTaskTypes) -> Iterable[Span]:
+    known = state.task_tables.declared.catalogs.get((namespace, command.queue, command.fingerprint))
+    return {only(name) for one in (known or command).types for name in one.limits}
+
+
+def _refuse_task_token(
+    state: State, caller: Any, namespace: str, command: DeclareTaskTypes
+) -> Rejected | None:
+    """A declaration would outlive the task for which such a token was made."""
+    return None if caller.lease is None else denied(caller.user, Verb.WORK, Thing.QUEUE, namespace)
+
+
+def _cost(state: State, namespace: str, command: DeclareTaskTypes) -> int:
+    return _SEARCH_US + len(command.types) * _TYPE_US if command.types else 0
+
+
+def _has_types(command: DeclareTaskTypes) -> bool:
+    return bool(command.types)
+
+
+DECLARE: Final = CommandSpec(
+    DeclareTaskTypes,
+    _declare,
+    access=Access(
+        "coord.v1.TaskTypes/Declare",
+        (Need(Verb.WORK, Thing.QUEUE, _queues), Need(Verb.USE, Thing.LIMIT, _limits)),
+        _queue,
+        rule=_refuse_task_token,
+    ),
+    validate=_validate,
+    cost=_cost,
+    grows=_has_types,
+    continues=under_way,
+)
+
+
+def _size(tables: TypeTables) -> int:
+    return tables.declared.size + tables.declared.declarers.size * _DECLARER_BYTES
+
+
+def _rebuild(ctx: Context, tables: TypeTables) -> None:
+    declared, sessions = tables.declared, tables.tasks.sessions
+    for catalog in declared.catalogs.values():
+        declared.index(catalog)
+    for declarer, key in declared.declarers.items():
+        sessions.hold(known_session(sessions, declarer[0]).session_id, DECLARATION, declarer)
+        declared.catalogs[key].workers += 1
+    for queue in declared.ranked:
+        declared.rank(queue)
+
+
+def _check(state: State) -> None:
+    declared = state.task_tables.declared
+    workers = Counter(declared.declarers.values())
+    ranked: dict[Name, list[Catalog]] = {}
+    for one in sorted(declared.catalogs.values(), key=precedence):
+        invariant(one.workers == workers.pop(one.key, 0), "workers of a catalog", one.key)
+        ranked.setdefault(one.key[:2], []).append(one)
+    invariant(not workers, "declared catalogs exist", workers)
+    invariant(ranked == declared.ranked, "catalogs are ranked", list(ranked))
+    invariant(list(declared.queues) == sorted(ranked), "queues with catalogs", list(ranked))
+    size = sum([one.size for one in declared.catalogs.values()])
+    invariant(size == declared.size, "size of catalogs", declared.size)
+    for session_id, _ in declared.declarers:
+        invariant(session_id in state.sessions, "a declarer has a session", session_id)
+
+
+TASK_TYPES: Final = Domain(
+    "task_types",
+    tables=TypeTables,
+    commands=(DECLARE,),
+    rebuild=_rebuild,
+    check=_check,
+    size=_size,
+    replies={177: ReplyKind(TypesDeclared)},
+    holdings={DECLARATION: Holding(_withdraw, by_key=True)},
+)

@@ -1,0 +1,183 @@
+"""Giving a task that is submitted by name the declared options that it does not set."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from coord.core.base.access import Thing, Verb
+from coord.core.base.bounds import invalid, validate_name
+from coord.core.base.context import Context
+from coord.core.base.digests import digest_of
+from coord.core.base.json_values import milliseconds_of
+from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected, denied
+from coord.core.base.values import size_of
+from coord.core.scheduling.needs import Demands, Needs, check_needs, with_demands
+from coord.core.scheduling.versions import version_in
+from coord.core.tasks.computed import DELAY, LABEL, with_values
+from coord.core.tasks.declared.arguments import parse_payload, read_payload
+from coord.core.tasks.declared.records import ArgumentOption, PayloadReading, TaskType, scalars_of
+from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.tables import TaskTables
+from coord.pointers import is_pointer
+
+_MERGE_US: Final = 80
+_OPTION_US: Final = 10
+_JSON_BYTES_A_US: Final = 30
+
+
+def with_declared(
+    ctx: Context,
+    tables: TaskTables,
+    specs: list[TaskSpec],
+    run: str,
+    submitter: str,
+    readings: Sequence[PayloadReading],
+    is_gang: bool,
+) -> list[TaskSpec] | Rejected:
+    """Return the tasks of one submit with their declared options. `run` and `submitter` are
+    versions, as for `pinned_needs`. A repeated idempotency key creates no task, so it is not
+    refused for what was declared since."""
+    read = {(one.position, one.binding): one.values for one in readings}
+    found, version = list(specs), ""
+    keys: set[tuple[str, str]] = set()
+    turns: dict[Name, int] = {}
+    for position, spec in enumerate(specs):
+        name = ctx.name(spec.queue)
+        if key := spec.idempotency_key:
+            queue = tables.queues.get(name)
+            if (spec.queue, key) in keys or (queue is not None and key in queue.known_keys):
+                continue
+            keys.add((spec.queue, key))
+        if not (is_gang and position):
+            version = expected_version(tables, name, spec, run, turns) or submitter
+        declared = None if spec.payload_form else tables.declared.find(name, spec.type, version)
+        if declared is None or not declared.has_options:
+            continue
+        values = _values(declared, spec, position, read)
+        own = (
+            values if isinstance(values, Rejected) else merged(tables, name, spec, declared, values)
+        )
+        if isinstance(own, Rejected):
+            return own
+        if refused := _check_rights(ctx, own):
+            return refused
+        if is_gang:
+            own.cache_ms = 0  # its tasks start together
+        found[position] = own
+    return found
+
+
+def expected_version(
+    tables: TaskTables, queue: Name, spec: TaskSpec, run: str, turns: dict[Name, int]
+) -> str:
+    """Predict the choice of `pinned_needs`, without changing the state."""
+    versions = tables.scheduling.versions
+    if own := version_in(spec.needs):
+        return own
+    if run and versions.handles(run, queue, spec.type):
+        return run
+    return versions.predict_route(queue, spec.type, turns)
+
+
+def open_options(declared: TaskType, spec: TaskSpec) -> list[ArgumentOption]:
+    """Return the options that come from arguments, except those that the task sets itself."""
+    return [one for one in declared.binding.options if not _is_set(spec, one.option)]
+
+
+def _is_set(spec: TaskSpec, option: str) -> bool:
+    if option.startswith(LABEL):
+        return option.removeprefix(LABEL) in spec.labels
+    return bool(spec.delay_ms if option == DELAY else spec.needs and getattr(spec.needs, option))
+
+
+def _values(
+    declared: TaskType,
+    spec: TaskSpec,
+    position: int,
+    read: Mapping[tuple[int, int], dict[str, str]],
+) -> dict[str, str] | Rejected:
+    if not open_options(declared, spec):
+        return {}
+    if isinstance(spec.payload, bytes) and not is_pointer(spec.payload):
+        return read_payload(declared.binding, parse_payload(spec.payload))
+    found = read.get((position, digest_of(declared.binding)))
+    if found is None:
+        why = "was redeclared while its payload was being read: submit the task again"
+        return invalid("payload", f"task type {declared.name!a} {why}")
+    return found
+
+
+def merged(
+    tables: TaskTables, queue: Name, spec: TaskSpec, declared: TaskType, texts: Mapping[str, str]
+) -> TaskSpec | Rejected:
+    """Return a copy of a task with its declared options. `texts` were read from its arguments."""
+    values: dict[str, Any] = {}
+    for one in open_options(declared, spec):
+        text = texts.get(one.option)
+        if text is None or validate_name("key", text, empty_allowed=True):
+            return _unusable(declared, one)
+        values[one.option] = (milliseconds_of(text) or 0) if one.option == DELAY else text
+    base = with_values(declared.options, values) if values else declared.options
+    rate = declared.rate_limit
+    rates = {rate: 1} if (queue[0], rate) in tables.scheduling.limits else {}
+    needs = _merged_needs(spec.needs or Needs(), base.needs or Needs(), rates)
+    if needs is not None and (refused := check_needs(needs)):
+        return refused
+    unset = {name: value for name, value in scalars_of(base) if not getattr(spec, name)}
+    return replace(spec, needs=needs, labels={**base.labels, **spec.labels}, **unset)
+
+
+def _merged_needs(own: Needs, base: Needs, rates: dict[str, int]) -> Needs | None:
+    asked, declared = own.demands or Demands(), base.demands or Demands()
+    labels = {term.label for term in asked.terms}
+    demands = asked._replace(
+        terms=(*[term for term in declared.terms if term.label not in labels], *asked.terms),
+        resources=tuple(sorted(dict(declared.resources + asked.resources).items())),
+        limits=tuple(sorted((rates | dict(declared.limits + asked.limits)).items())),
+    )
+    pairs: list[Any] = [mine or theirs for mine, theirs in zip(own, base, strict=True)]
+    return with_demands(Needs(*pairs), demands)
+
+
+def _check_rights(ctx: Context, spec: TaskSpec) -> Rejected | None:
+    caller, demands = ctx.caller, spec.needs and spec.needs.demands
+    if caller is not None and demands:
+        for name, _ in demands.limits:
+            if not caller.may(Verb.USE, Thing.LIMIT, ctx.name(name)):
+                return denied(caller.user, Verb.USE, Thing.LIMIT, ctx.namespace)
+    return None
+
+
+def _unusable(declared: TaskType, one: ArgumentOption) -> Rejected:
+    path = ".".join([step.names[0] for step in one.path])
+    kind = "a duration" if one.option == DELAY else "an integer or a short string"
+    form = "that argument alone" if len(declared.binding.parameters) == 1 else "an object"
+    return invalid(
+        "payload",
+        f"task type {declared.name!a} takes {one.option} from its argument {path!a}, which is "
+        f"missing or is not {kind}: correct the payload (JSON, {form}), or set the option",
+    )
+
+
+def declared_limits(tables: TaskTables, namespace: str, spec: TaskSpec) -> list[str]:
+    """Return the limits that any version's declaration would add to a task."""
+    if spec.payload_form:
+        return []
+    found = tables.declared.candidates((namespace, spec.queue), spec.type)
+    return [name for one in found for name in one.limits]
+
+
+def declared_cost(tables: TaskTables, namespace: str, specs: list[TaskSpec]) -> int:
+    """Return the microseconds that declared options add to a submit."""
+    total = 0
+    for spec in specs:
+        one = (
+            None if spec.payload_form else tables.declared.find((namespace, spec.queue), spec.type)
+        )
+        if one is not None and one.has_options:
+            total += _MERGE_US + (len(one.binding.options) + len(one.options.labels)) * _OPTION_US
+            total += size_of(spec.payload) // _JSON_BYTES_A_US if one.binding.options else 0
+    return total

@@ -1,0 +1,100 @@
+"""The catalogs of all queues, and which of them applies to a task.
+
+Catalogs with connected workers take precedence, and among those the one declared last. So a rolling
+deploy takes effect with its first worker, and an aborted one is undone with its last. A catalog
+outlives its workers, because tasks are also submitted while none runs."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from coord.core.base.names import Name
+from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.table import GivenRow, Row, Table
+from coord.core.tasks.declared.records import (
+    Catalog,
+    CatalogKey,
+    TaskType,
+    decode_catalog,
+    encode_catalog,
+    size_of_types,
+)
+
+DECLARATION: Final = 720  # a session resource; key: a `DeclarerKey`
+
+DeclarerKey = tuple[int, str]
+"""A session and a queue."""
+
+
+class Declarations:
+    """The task types of all namespaces."""
+
+    __slots__ = ("catalogs", "declarers", "queues", "ranked", "size")
+
+    def __init__(self) -> None:
+        self.catalogs: Table[CatalogKey, Catalog] = Table(
+            "type_catalogs", encode_catalog, decode_catalog, place=720
+        )
+        self.declarers: Table[DeclarerKey, CatalogKey] = Table(
+            "type_declarers", _encode_declarer, _decode_declarer, place=721
+        )
+        # ---- derived
+        self.ranked: dict[Name, list[Catalog]] = {}  # by queue, in order of precedence
+        self.queues: SortedKeys[Name] = SortedKeys()  # the keys of `ranked`
+        self.size = 0  # bytes of all catalogs
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        return [self.catalogs, self.declarers]
+
+    def find(self, queue: Name, kind: str, version: str = "") -> TaskType | None:
+        """Return the declaration for a task that is pinned to a version or, with "", to none."""
+        for catalog in self.ranked.get(queue, ()):
+            if kind in catalog.by_name and version in ("", catalog.version):
+                return catalog.by_name[kind]
+        return None
+
+    def candidates(self, queue: Name, kind: str) -> list[TaskType]:
+        """Return every declaration of a type, for callers that do not know the version yet."""
+        return [one.by_name[kind] for one in self.ranked.get(queue, ()) if kind in one.by_name]
+
+    def index(self, catalog: Catalog) -> None:
+        """Derive the data of a catalog that is in the table. `rank` must follow."""
+        queue = catalog.key[:2]
+        catalog.by_name = {name: one for one in catalog.types for name in (one.name, *one.aliases)}
+        catalog.size = size_of_types(catalog.types)
+        self.size += catalog.size
+        if queue not in self.ranked:
+            self.queues.add(queue)
+        self.ranked.setdefault(queue, []).append(catalog)
+
+    def rank(self, queue: Name) -> None:
+        """Restore the order of precedence of a queue's catalogs."""
+        self.ranked[queue].sort(key=precedence)
+
+    def remove(self, catalog: Catalog) -> None:
+        """Remove a catalog that has no workers."""
+        queue = catalog.key[:2]
+        self.size -= self.catalogs.remove(catalog.key).size
+        self.ranked[queue].remove(catalog)
+        if not self.ranked[queue]:
+            del self.ranked[queue]
+            self.queues.remove(queue)
+
+    def remove_idle(self, queue: Name) -> None:
+        """Remove the catalogs of a queue that have no workers."""
+        for catalog in [one for one in self.ranked.get(queue, ()) if not one.workers]:
+            self.remove(catalog)
+
+
+def precedence(catalog: Catalog) -> tuple[bool, int]:
+    """Return the sort key that puts the preferred catalog first."""
+    return not catalog.workers, -catalog.revision
+
+
+def _encode_declarer(key: DeclarerKey, catalog: CatalogKey) -> Row:
+    return (key[0], *catalog)
+
+
+def _decode_declarer(row: GivenRow) -> tuple[DeclarerKey, CatalogKey]:
+    return (row[0], row[2]), (row[1], row[2], row[3])

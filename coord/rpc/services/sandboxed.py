@@ -1,0 +1,76 @@
+"""Work on users' JSON that runs in `coord.workflow.sandbox`, while a thread waits for it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import structlog
+
+from coord import clock
+from coord.core.base.values import Read
+from coord.core.blobs.queries import chunk_of, uploaded_content
+from coord.rpc.call import Call
+from coord.rpc.services.context import Backend, checked
+from coord.runtime import errors
+from coord.workflow.sandbox import SandboxError
+
+_MAX_WAITING: Final = 64
+_RETRY_AFTER_MS: Final = 1_000
+
+T = TypeVar("T")
+log = structlog.get_logger("coord.rpc")
+
+
+class Sandboxed:
+    """The sandbox calls of one service."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._thread = ThreadPoolExecutor(1, "coord-schemas")
+        self._waiting = 0
+        self._has_upload = False
+
+    async def run_on_upload(self, call: Call, pointer: Any, check: Callable[[list[bytes]], T]) -> T:
+        """Pass the pieces of an upload to `check`. Only one is in memory at a time."""
+        if self._has_upload:
+            raise errors.busy(_RETRY_AFTER_MS, "another large input is being validated")
+        self._has_upload = True
+        try:
+            return await self.run(partial(check, await self._read_upload(call, pointer)))
+        finally:
+            self._has_upload = False
+
+    async def _read_upload(self, call: Call, pointer: bytes) -> list[bytes]:
+        backend, pieces = self._backend, list[bytes]()
+        caller = backend.rules.caller(call)
+        user = "" if caller is None else caller.user
+
+        def next_piece(read: Read) -> bytes | None:
+            version = checked(uploaded_content(backend.state, call.namespace, user, pointer))
+            chunk = chunk_of(backend.state, version, len(pieces))
+            return None if chunk is None else read(chunk)
+
+        while (piece := await backend.with_values(call, next_piece)) is not None:
+            pieces.append(piece)
+            await asyncio.sleep(0)
+        return pieces
+
+    async def run(self, check: Callable[[], T]) -> T:
+        """Return the result of a blocking call. Raises CallError BUSY."""
+        if self._waiting >= _MAX_WAITING:
+            raise errors.busy(_RETRY_AFTER_MS)
+        self._waiting += 1
+        try:
+            if clock.is_virtual():  # it would not wait for a child that is slow to start
+                return check()
+            return await asyncio.get_running_loop().run_in_executor(self._thread, check)
+        except SandboxError as error:
+            log.warning("the process that checks JSON Schemas is unavailable", reason=str(error))
+            cause = "the node's process for checking JSON Schemas is unavailable (see its log)"
+            raise errors.busy(_RETRY_AFTER_MS, cause) from error
+        finally:
+            self._waiting -= 1
