@@ -81,6 +81,11 @@ class RegistryRunner:
         return [*names, ""] if untyped else names
 
     @property
+    def registry(self) -> Registry:
+        """The handlers, whose task types a worker declares."""
+        return self._registry
+
+    @property
     def version(self) -> str:
         """The application version, or "" if there is none."""
         return self._registry.version

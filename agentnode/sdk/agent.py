@@ -98,8 +98,8 @@ class Agent:
         which suits CPU-bound work. With `durable_output`, what the function emits survives
         failovers and waits.
 
-        All other options apply to the tasks created by `submit` and `map`. `attempt_timeout_ms`
-        also applies to tasks submitted by other means. Raises TypeError for an invalid option.
+        All other options apply to the function's tasks. Workers declare them to the cluster, so
+        they also apply to tasks submitted by name. Raises TypeError for an invalid option.
         """
         if _function is not None:
             raise TypeError("write the decorator with parentheses: @agent.task()")

@@ -73,11 +73,11 @@ def member_of(annotation: Any, name: str, shown: str) -> Member:
     type has no such field."""
     members = members_of(annotation)
     if members is None:
-        kinds = _alternatives(annotation)
+        kinds = alternatives(annotation)
         values = typing.get_args(kinds[0])[1:] if len(kinds) == 1 else ()
         return Member(name, values[0] if values else Any)
     if name not in members:
-        kind = " | ".join(getattr(one, "__name__", str(one)) for one in _alternatives(annotation))
+        kind = " | ".join(getattr(one, "__name__", str(one)) for one in alternatives(annotation))
         text = f"{shown}.{name}: {kind} has no field {name!r}{did_you_mean(name, members)}"
         raise UnknownFieldError([Problem(text)])
     return members[name]
@@ -87,7 +87,7 @@ def members_of(annotation: Any) -> Mapping[str, Member] | None:
     """Return the fields of a type by their names; None if it can have any. A union has the fields
     of all its members."""
     found: dict[str, Member] = {}
-    for kind in _alternatives(annotation):
+    for kind in alternatives(annotation):
         members = _members_of_class(typing.get_origin(kind) or kind)
         if members is None:
             return None
@@ -98,19 +98,19 @@ def members_of(annotation: Any) -> Mapping[str, Member] | None:
     return found
 
 
-def _alternatives(annotation: Any) -> list[Any]:
+def alternatives(annotation: Any) -> list[Any]:
     """Return the types that a value can have, without None and without wrappers."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin in {Union, UnionType}:
-        return [kind for one in arguments if one is not NoneType for kind in _alternatives(one)]
+        return [kind for one in arguments if one is not NoneType for kind in alternatives(one)]
     if origin is Annotated:
-        return _alternatives(arguments[0])
+        return alternatives(arguments[0])
     if isinstance(annotation, type) and issubclass(annotation, pydantic.RootModel):
-        return _alternatives(annotation.model_fields["root"].annotation)
+        return alternatives(annotation.model_fields["root"].annotation)
     if isinstance(annotation, typing.NewType):
-        return _alternatives(annotation.__supertype__)
+        return alternatives(annotation.__supertype__)
     is_alias = type(annotation).__name__ == "TypeAliasType"
-    return _alternatives(annotation.__value__) if is_alias else [annotation]
+    return alternatives(annotation.__value__) if is_alias else [annotation]
 
 
 def _members_of_class(kind: Any) -> Mapping[str, Member] | None:
@@ -156,4 +156,4 @@ def _is_behaviour(annotation: Any, name: str) -> bool:
     members = members_of(annotation)
     if members is None or name in members:
         return False
-    return any(hasattr(typing.get_origin(one) or one, name) for one in _alternatives(annotation))
+    return any(hasattr(typing.get_origin(one) or one, name) for one in alternatives(annotation))

@@ -115,7 +115,7 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
         name: key_of(options[name], arguments) for name in _KEYS & options.keys()
     }
     if isinstance(options.get("delay_ms"), _FROM_DATA):
-        found["delay_ms"] = _delay_ms(value_of(options["delay_ms"], arguments))
+        found["delay_ms"] = checked_delay_ms(value_of(options["delay_ms"], arguments))
     if labels := options.get("labels"):
         values = {name: (one, key_of(one, arguments)) for name, one in labels.items()}
         found["labels"] = {name: text for name, (one, text) in values.items() if text or one == ""}
@@ -126,7 +126,8 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
     return TaskSpec(payload=payload, **fields)
 
 
-def _delay_ms(value: Any) -> int:
+def checked_delay_ms(value: Any) -> int:
+    """Return an argument as a delay. Raises TypeError if it is not a duration."""
     delay_ms: object = 0 if value is None else to_ms(value)
     if isinstance(delay_ms, bool) or not isinstance(delay_ms, int | float) or delay_ms < 0:
         raise TypeError(

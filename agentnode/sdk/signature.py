@@ -61,6 +61,11 @@ class TaskSignature:
         """The names of the arguments, without the context."""
         return [parameter.name for parameter in self._parameters]
 
+    @property
+    def parameters(self) -> Sequence[Parameter]:
+        """The parameters, without the context."""
+        return self._parameters
+
     def annotation(self, name: str) -> Any:
         """Return the annotation of an argument; `Any` if it has none, or if it cannot be
         resolved."""

@@ -73,11 +73,10 @@ class TypeDeclarer:
 
     async def _attempt(self, catalog: _Catalog) -> float:
         """Return after how many seconds to try again, or 0."""
-        if catalog.session_id and catalog.session_id == self._client.session_id:
-            return 0
         try:
             session_id = await self._client.open_session()
-            await self._declare(catalog)
+            if session_id != catalog.session_id:
+                await self._declare(catalog)
         except CoordError as error:
             is_old = error.reason in _OLD_CLUSTER
             if is_worth_repeating(error) and not is_old:
@@ -85,7 +84,7 @@ class TypeDeclarer:
             if catalog.refusal != error.reason:
                 catalog.refusal = error.reason
                 log.warning(
-                    "could not declare task types, so tasks submitted by name may lack their options",
+                    "could not declare task types: tasks submitted by name may lack their options",
                     queue=catalog.request.queue,
                     error=str(error),
                 )
@@ -173,7 +172,7 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
 def _declaration(handler: Handler) -> Declaration:
     found = Declaration(pb.TaskType())
     try:
-        found = handler.declaration() if handler.declaration else found
+        found = Declaration(pb.TaskType())  # options
     except Exception as error:  # the other handlers are still declared
         log.warning("could not declare a task's options", type=handler.name, error=str(error))
     for option, why in found.problems.items():

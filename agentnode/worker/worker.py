@@ -53,6 +53,7 @@ from agentnode.worker.offer import Offer
 from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
 from agentnode.worker.subscribers import serve_subscribers
+from agentnode.worker.task_types import TypeDeclarer
 from coord import clock
 from coord.client import Client
 from coord.tracing.active import active_tracer
@@ -121,6 +122,9 @@ class Worker:
         self._settlement = Settlement(client, self._work, self._heartbeats)
         types, version = runner.types(config.queues), getattr(runner, "version", "")
         self._offer = Offer(client.workers, types, config.labels, config.resources, version)
+        # A stand-in that has only the parts of `WorkerClient` cannot declare.
+        registry = getattr(runner, "registry", None) if hasattr(client, "_core") else None
+        self._types = TypeDeclarer(cast(Client, client), registry, config.queues)
         self._stop = asyncio.Event()
         self._stop_now = asyncio.Event()
         self._attempts: set[asyncio.Task[None]] = set()
@@ -186,6 +190,7 @@ class Worker:
             client=lambda: cast(Client, self._client),
             lend_slot=Lender(asyncio.get_running_loop(), self._lend_slot).lent,
         )
+        describing = asyncio.create_task(self._types.run())
         offering = asyncio.create_task(self._offer.run())
         schedules = getattr(self._runner, "schedules", {})
         storing = asyncio.create_task(store_schedules(cast(Client, self._client), schedules))
@@ -203,7 +208,7 @@ class Worker:
             await self._serve(self._charges.serving(services), offering)
         finally:
             self._charges.close()
-            await _end(offering, storing, declaring, dispatching)
+            await _end(offering, describing, storing, declaring, dispatching)
 
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
         """Wait until the cluster knows what this worker offers, before it claims anything."""
@@ -214,6 +219,8 @@ class Worker:
             offering.result()
         if not self._offer.settled.is_set() and not self._stop.is_set():
             raise ClusterUnreachableError("no node accepted the worker's registration")
+        if not self._types.tried.is_set():
+            await _first(self._types.tried.wait(), self._stop.wait(), timeout_s=limit_s)
 
     async def _serve(self, services: ContextServices, offering: asyncio.Task[None]) -> None:
         async with self._work:
@@ -278,6 +285,7 @@ class Worker:
     def _connected(self) -> None:
         self._trouble, self._is_connected = None, True
         self._outage.worked()
+        self._types.connected()
 
     def _hold_changed(self, is_on_hold: bool) -> None:
         if is_on_hold:

@@ -99,6 +99,7 @@ from coord.client.scheduling_types import (
     WorkerInfo,
 )
 from coord.client.task_spec import TaskOptions, TaskSpec
+from coord.client.tasks.task_types import TaskType
 from coord.client.tasks.work import Work
 from coord.client.topics.types import (
     DeadLetter,
@@ -348,6 +349,7 @@ __all__ = [
     "TaskPage",
     "TaskSpec",
     "TaskState",
+    "TaskType",
     "TokenInfo",
     "TooStaleError",
     "TopicInfo",

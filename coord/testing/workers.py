@@ -150,6 +150,8 @@ class _ExposedClient:
         self.workflows, self.report_stuck = client.workflows, client.report_stuck
         self.auth, self.blobs = client.auth, client.blobs
         self.schedules = client.schedules
+        self.deployments = client.deployments
+        self.open_session, self._core = client.open_session, client._core
 
 
 class Fleet:

@@ -47,6 +47,7 @@ class FakeClient:
         self.replies: dict[str, Any] = {
             "cluster.status": UnavailableError("no node", "UNREACHABLE"),
             "history.get": NotFoundError("no such run", "RUN_NOT_FOUND"),
+            "queues.task_types": [],
             "workers.list": [],  # no worker has declared an offer
         }
         self.calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = []

@@ -518,6 +518,11 @@ async def _(face: Face, cluster: Cluster) -> None:
     await face.call("schedules.delete", "s")
 
 
+@sample("queues.task_types")
+async def _(face: Face, cluster: Cluster) -> None:
+    assert await face.call("queues.task_types", "undeclared") == []
+
+
 @sample("deployments.list")
 @sample("deployments.set")
 @sample("deployments.unset")
@@ -957,6 +962,7 @@ READS: dict[str, tuple[Any, ...]] = {
     "schedules.get": ("stale",),
     "schedules.list": (),
     "deployments.list": (),
+    "queues.task_types": (),
     "history.list": (),
     "history.status": (),
     "history.get": ("finished",),

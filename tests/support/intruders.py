@@ -371,6 +371,16 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Schedules/List", {}),
         *[(f"Schedules/{one}", {"name": "s"}) for one in ("Pause", "Resume", "Trigger", "Delete")],
         ("Schedules/Backfill", {"name": "s", "start_unix_ms": 1, "end_unix_ms": 2}),
+        ("TaskTypes/List", {"queue": "q"}),
+        (
+            "TaskTypes/Declare",
+            {
+                "header": {"session_id": k.session},
+                "queue": "q",
+                "fingerprint": "f",
+                "types": [{"name": "t"}],
+            },
+        ),
         ("Deployments/List", {}),
         ("Deployments/Set", {"version": "1"}),
         ("Deployments/Move", {"source": "1"}),

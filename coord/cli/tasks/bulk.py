@@ -17,6 +17,7 @@ from coord.cli.output import note
 from coord.cli.remote import Remote
 from coord.cli.tasks.jsonl import BadLineError, Defaults, task_of
 from coord.cli.tasks.read_ahead import LONGEST_LINE, LineReader, LineTooLongError
+from coord.cli.tasks.task_types import warn_of_unknown_types
 from coord.client import Client, TaskSpec
 from coord.client.transport.errors import (
     CoordError,
@@ -31,6 +32,7 @@ MOST_TASKS: Final = 1_000
 MOST_BYTES: Final = 4 * 1024 * 1024
 MOST_MARKS: Final = 1_000  # see `_marks`
 MOST_PARTS: Final = 7_000  # tasks, conditions, values, resources and limits together
+_MAX_CHECKED_TYPES: Final = 20
 _NUMBERS_BYTES: Final = 200  # the most bytes that the numbers of a task take in a request
 
 
@@ -71,6 +73,7 @@ class BulkSubmit:
 
     def __init__(self, client: Client, defaults: Defaults, from_line: int) -> None:
         self.submitted = self.existed = 0
+        self.types: set[tuple[str, str]] = set()  # the first queues and types that were used
         self._client = client
         self._defaults = defaults
         self._next_line = from_line  # all before it are submitted, or were left out
@@ -137,6 +140,9 @@ class BulkSubmit:
             await self._submit(lines[middle:])
             return
         self.submitted += len(done)
+        for line in lines:
+            if len(self.types) < _MAX_CHECKED_TYPES:
+                self.types.add((line.task.queue, line.task.type))
         self.existed += sum(task.existed for task in done)
         self._next_line, self._under_way = lines[-1].number + 1, ()
 
@@ -164,6 +170,7 @@ async def submit_lines(cli: Remote, path: str, defaults: Defaults, from_line: in
                 await run.run(
                     reader, lambda tasks, read: show(read, f"{counted(tasks, 'task')} submitted")
                 )
+            await warn_of_unknown_types(client, sorted(run.types))
     finally:
         reader.close()
     if cli.out.is_json:

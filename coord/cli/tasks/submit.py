@@ -12,6 +12,7 @@ from coord.cli.remote import Remote
 from coord.cli.tasks.bulk import submit_lines
 from coord.cli.tasks.jsonl import Defaults
 from coord.cli.tasks.options import with_task_options
+from coord.cli.tasks.task_types import warn_of_unknown_types
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_end, wait_for
 from coord.cli.values import payload_argument
 from coord.client import Client, SubmittedTask, TaskOptions, TaskSpec
@@ -142,6 +143,7 @@ def _check_bulk(options: TaskOptions, payload: str, jsonl: str, *, waits: bool) 
 async def _submit_gang(cli: Remote, task: TaskSpec, size: int, strict: bool) -> None:
     async with cli.client() as client:
         tasks = await client.tasks.submit_gang([task] * size, refuse_infeasible=strict)
+        await warn_of_unknown_types(client, [(task.queue, task.type)])
     ids = [one.task_id for one in tasks]
     if cli.out.is_json:
         cli.out.json({"task_ids": ids})
@@ -162,6 +164,7 @@ async def _submit_one(
 ) -> None:
     async with cli.client() as client:
         task = await client.tasks.submit(queue, content, refuse_infeasible=strict, **options)
+        await warn_of_unknown_types(client, [(queue, options.get("type", ""))])
         differs: list[str] = []
         if "idempotency_key" in options and task.existed:
             differs = await differences(client, task, queue, options.get("type", ""), content)

@@ -18,6 +18,7 @@ from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show
 from coord.cli.tasks.journal import journal
 from coord.cli.tasks.resolve import parked, resolve
 from coord.cli.tasks.submit import submit
+from coord.cli.tasks.task_types import types
 from coord.cli.tasks.views import (
     ROW,
     STATES,
@@ -41,6 +42,7 @@ Queue = Annotated[str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filt
 
 
 remote(app, "submit")(submit)
+remote(app, "types")(types)
 remote(app, "follow")(follow)
 
 

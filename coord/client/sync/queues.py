@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.sync.loop import BlockingLoop
 from coord.client.tasks import queues as _async
+from coord.client.tasks.task_types import TaskType
 from coord.client.transport.stale import Stale
 from coord.client.types import (
     FairnessCharge,
@@ -41,6 +42,13 @@ class Queues:
     ) -> QueueInfo:
         """Return a queue. Raises NotFoundError if it does not exist."""
         return self._loop.run(self._inner.get(queue, stale=stale, timeout_ms=timeout_ms))
+
+    def task_types(
+        self, queue: str = "", *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[TaskType]:
+        """Return the task types that workers have declared in one queue or in all, sorted by queue,
+        name and version. A task that is submitted by name gets their options."""
+        return self._loop.run(self._inner.task_types(queue, stale=stale, timeout_ms=timeout_ms))
 
     def stats(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None

@@ -25,6 +25,8 @@ from coord.client import (
     Workflow,
     WorkflowState,
 )
+from coord.client.tasks.task_types import options_shown
+from coord.client.tasks.type_warnings import type_warnings
 
 Json = dict[str, Any]
 Kind = Literal["task", "workflow"]
@@ -47,6 +49,7 @@ KindOfId = Annotated[
 
 MAX_VALUE_BYTES: Final = 16_000  # of one value in an answer, which goes into a model's context
 _LISTED: Final = 100
+_SUMMARY_CHARS: Final = 200
 _UNFINISHED: Final = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED, TaskState.SUSPENDED)
 _INSTRUCTIONS: Final = (
     "These tools reach a cluster that runs durable tasks and workflows. Work continues after a call"
@@ -87,7 +90,7 @@ def create_server(client: Client, *, allow_writes: bool = False) -> Any:
         log_level=None,
     )
     tools = _Tools(client)
-    reads: list[Any] = [tools.overview, tools.search, tools.wait, tools.explain]
+    reads: list[Any] = [tools.overview, tools.task_types, tools.search, tools.wait, tools.explain]
     writes: list[Any] = [tools.submit, tools.start_workflow, tools.signal] if allow_writes else []
     for tool in reads + writes:
         server.parameters[tool.__name__] = list(inspect.signature(tool).parameters)
@@ -132,6 +135,29 @@ class _Tools:
             "workflows": workflows[:_LISTED],
             "truncated": max(len(queues), len(workflows)) > _LISTED,
         }
+
+    async def task_types(
+        self,
+        queue: str = "",
+        type: Annotated[str, Field(description="Return only this type.")] = "",  # noqa: A002
+    ) -> Json:
+        """List the task types that can be submitted, with their descriptions, options and the JSON
+        Schemas of their payloads and results. A long list omits details: ask again with `type`."""
+        known = await self._client.queues.task_types(queue)
+        found = [one for one in known if one.current and type in ("", one.name, *one.aliases)]
+        types, size = [], 0
+        for one in found[:_LISTED]:
+            details = {
+                "description": one.description,
+                "options": options_shown(one),
+                "payload_schema": one.payload_schema,
+                "result_schema": one.result_schema,
+            }
+            if size > MAX_VALUE_BYTES:
+                details = {"description": one.description.partition("\n")[0][:_SUMMARY_CHARS]}
+            size += len(json.dumps(details))
+            types.append({"queue": one.queue, "type": one.name, "workers": one.workers, **details})
+        return {"types": types, "truncated": len(found) > _LISTED}
 
     async def search(
         self,
@@ -282,7 +308,7 @@ class _Tools:
     async def submit(
         self,
         queue: str,
-        type: Annotated[str, Field(description="The name of the task's function.")],  # noqa: A002
+        type: Annotated[str, Field(description="A name that `task_types` lists.")],  # noqa: A002
         payload: Arguments = None,
         idempotency_key: Annotated[
             str, Field(description="Repeating it adds no second task.")
@@ -297,7 +323,9 @@ class _Tools:
             idempotency_key=idempotency_key,
             labels=labels or {},
         )
-        return {"id": task.task_id, "existed": task.existed}
+        warnings = await type_warnings(self._client.queues, [(queue, type)])
+        answer: Json = {"id": task.task_id, "existed": task.existed}
+        return answer | {"warning": warnings[0]} if warnings else answer
 
     async def start_workflow(
         self,

@@ -28,7 +28,7 @@ from tests.support.rpc import local_node
 pytestmark = pytest.mark.slow
 
 PAGE = Page("guides/frameworks/mcp.md")
-READS = {"overview", "search", "wait", "explain"}
+READS = {"overview", "task_types", "search", "wait", "explain"}
 agent = Agent()
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import Any
 
-from coord.client import OrderPolicy, QueueInfo, RetentionPolicy
+from coord.client import OrderPolicy, QueueInfo, RetentionPolicy, TaskType
+from coord.client.tasks.task_types import options_shown
 from coord.web.dashboard import explain
 from coord.web.dashboard.reading import optional, paged, readable
 from coord.web.dashboard.section import Section
@@ -39,6 +41,23 @@ async def queue(visit: Visit) -> dict[str, object]:
         "ageing": duration_text(info.ageing_ms),
         "seen": fingerprint(_settings(info)),
     }
+
+
+@section.page("task-types", title="Task types", nav="queues")
+async def task_types(visit: Visit) -> dict[str, object]:
+    read, search = visit.client.queues.task_types, visit.text("search")
+    found = await optional(read())
+    denied = found is None
+    if denied and search:
+        found = await optional(read(search))
+    shown, context = paged(visit, "task-types", found or [], lambda one: f"{one.queue}/{one.name}")
+    rows = [(one, options_shown(one), _schemas(one)) for one in shown]
+    return context | {"denied": denied, "rows": rows}
+
+
+def _schemas(one: TaskType) -> dict[str, bytes]:
+    schemas = {"Payload schema": one.payload_schema, "Result schema": one.result_schema}
+    return {label: json.dumps(schema).encode() for label, schema in schemas.items() if schema}
 
 
 @section.action("queue/pause")
