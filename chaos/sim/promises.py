@@ -30,9 +30,9 @@ from chaos.sim.workloads.rules import Credentials
 from chaos.sim.workloads.waits import Signals
 from chaos.sim.workloads.workflows import Flows
 from coord.core.base.values import same_content
-from coord.core.schedules.records import SCHEDULE_LABEL
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
+from coord.core.tasks.labels import SCHEDULE_LABEL
 from coord.core.tasks.mail import served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import TaskState

@@ -59,13 +59,8 @@ from coord.core.tasks.commands.reports import (
     ReleaseItem,
     ReleaseTasks,
 )
-from coord.core.tasks.commands.submit import (
-    CancelTask,
-    RetryTask,
-    SubmitTasks,
-    Submitted,
-    TaskChanged,
-)
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks, TaskChanged
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queries import claimable
 from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.tasks.spec import TaskSpec

@@ -48,8 +48,8 @@ from coord.core.sessions.queries import list_sessions
 from coord.core.tasks.attempts.leases import ItemOutcome
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.reports import ItemOutcomes
-from coord.core.tasks.commands.submit import Submitted
 from coord.core.tasks.explain.task import explain_task
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queries import (
     QueueInfo,
     TaskPage,

@@ -17,7 +17,8 @@ from coord.core.sessions.commands import CloseSession, OpenSession, SessionOpene
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks
 from coord.core.tasks.commands.match import Matched, MatchTasks, WaitingClaim
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
-from coord.core.tasks.commands.submit import SubmitTasks, Submitted
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows

@@ -41,7 +41,7 @@ from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.reports import ItemOutcomes
-from coord.core.tasks.commands.submit import Submitted
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.waits.commands import Signalled, Waited
 from coord.core.workflows.operations.start import WorkflowStarted
 from coord.pb import etcd_rpc_pb2, journal_pb2, lock_pb2, session_pb2, task_pb2

@@ -51,15 +51,10 @@ from coord.core.tasks.commands.reports import (
     ReleaseItem,
     ReleaseTasks,
 )
-from coord.core.tasks.commands.submit import (
-    CancelTask,
-    RetryTask,
-    SubmitTasks,
-    Submitted,
-    TaskChanged,
-)
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks, TaskChanged
 from coord.core.tasks.flows import CommittedAck
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.mail import Restart
 from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of

@@ -20,8 +20,8 @@ from coord.core.journal.commands import JournalItem, JournalWritten, WriteJourna
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.queries import entry_of
 from coord.core.journal.resolving import ResolveTask
-from coord.core.tasks.commands.submit import Submitted
 from coord.core.tasks.errors import task_not_found
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.records import serial_of
 from coord.pb import journal_pb2 as pb
 

@@ -31,7 +31,7 @@ from coord.core.journal.calls import (
     validate_call,
 )
 from coord.core.state import State
-from coord.core.tasks.creation import is_hedged
+from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import Task
 from coord.pointers import POINTER_BYTES

@@ -29,10 +29,12 @@ from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
+from coord.core.tasks.lifecycle.ending import cancel, forget
+from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.retention import forget_completed
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import cancel, drop_outdated_arrivals, forget, revive
+from coord.core.tasks.transitions import drop_outdated_arrivals
 from coord.core.workflows.evaluation.engine import follow
 from coord.core.workflows.evaluation.rerun import reopen
 from coord.core.workflows.lifecycle.instances import begin_purge
@@ -168,7 +170,7 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
             and is_covered(action, command.revision, task)
             and command.queue in {"", task.queue[1]}
             and not 0 < command.unchanged_since < task.mod_revision
-            and not task_exclusion(tasks, action, task)
+            and not task_exclusion(tasks, action, task, ctx.level)
         ):
             _change_task(ctx, tasks, task, command)
             changed += 1
@@ -185,7 +187,7 @@ def _change_task(ctx: Context, tables: TaskTables, found: Task, command: BulkTas
         cancel(ctx, tables, queue, task)
         drop_outdated_arrivals(tables, queue, 2)  # or the next reader has to drop them all
     elif command.action == Action.RETRY:
-        revive(ctx, tables, queue, task)
+        readmit(ctx, tables, task)
     elif task.serial in tables.finished:
         forget(ctx, tables, task.serial)
     else:
@@ -227,7 +229,7 @@ def _change_workflow(
     by = By(user_of(ctx))
     if command.action == Action.RETRY:
         ctx.steps_left -= 1 + (tables.graph(found).count + found.tasks) * NODE_US // STEP_US
-        plan = plan_resume(tables, found)
+        plan = plan_resume(tables, found, ctx.level)
         if isinstance(plan, Rejected):
             return plan
         reopen(ctx, tables, tables.workflows.edit(plan[0].serial), by, command.reason)

@@ -101,7 +101,9 @@ def _match_task(state: State, search: Search, serial: int) -> Match | None:
         or (search.error and search.error not in error_text(task).casefold())
     ):
         return None
-    return Match(serial, task.task_id, task_exclusion(state.task_tables, search.action, task))
+    return Match(
+        serial, task.task_id, task_exclusion(state.task_tables, search.action, task, state.level)
+    )
 
 
 def _match_workflow(state: State, search: Search, serial: int) -> Match | None:

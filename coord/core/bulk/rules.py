@@ -12,7 +12,8 @@ from enum import IntEnum
 from typing import Final
 
 from coord.core.base.bounds import invalid
-from coord.core.base.refusal import Rejected
+from coord.core.base.refusal import Reason, Rejected
+from coord.core.tasks.lifecycle.readmitting import check_readmission
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CANCELLED, DEAD, FINISHED, TaskState
 from coord.core.tasks.tables import TaskTables
@@ -47,6 +48,10 @@ WORKFLOW_STATES: Final[States] = {
     Action.DELETE: TERMINAL,
 }
 
+_NOT_RETRIED: Final[Mapping[Reason, str]] = {
+    Reason.SCHEDULE_BUSY: "would overlap another run of its schedule",
+    Reason.TASK_FINISHED: "the losing copy of a hedged call",
+}
 _IN_WORKFLOW: Final = "part of a workflow"
 _REPEATS: Final = "superseded in a mailbox whose agent would repeat its effects"
 _KEPT_FOR_PARENT: Final = "needed by a parent that has not completed"
@@ -80,15 +85,15 @@ def is_covered(action: int, revision: int, run: Task | Workflow) -> bool:
     return (run.serial if action == Action.CANCEL else run.mod_revision) <= revision
 
 
-def task_exclusion(tables: TaskTables, action: int, task: Task) -> str:
+def task_exclusion(tables: TaskTables, action: int, task: Task, level: int) -> str:
     """Return why an action leaves a task alone although its state fits; "" if it does not."""
     if action == Action.CANCEL:
         return ""
     if task.flow is not None:
-        can_retry = action == Action.RETRY and tables.flows.check_retry(task) is None
+        can_retry = action == Action.RETRY and check_readmission(tables, task, level) is None
         return "" if can_retry else _IN_WORKFLOW
-    if action == Action.RETRY and tables.mail.hooks.check_retry(task) is not None:
-        return _REPEATS
+    if action == Action.RETRY and (refused := check_readmission(tables, task, level)):
+        return _NOT_RETRIED.get(refused.reason, _REPEATS)
     return _KEPT_FOR_PARENT if action == Action.DELETE and task.kept else ""
 
 

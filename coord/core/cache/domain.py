@@ -24,6 +24,7 @@ from coord.core.cache.entries import count_entry, remove_entry, remove_span, spa
 from coord.core.cache.hits import digest_of_payload, offer
 from coord.core.cache.state import (
     CACHE_LEVEL,
+    ONE_TASK,
     RETENTION_TIMER,
     ROW_BYTES,
     ResultCache,
@@ -143,6 +144,10 @@ def _serve(ctx: Context, tables: CacheTables, max_steps: int) -> int:
     while len(cache.jobs) and done < max_steps:
         call, first = cache.jobs.pop_first()
         namespace, queue, kind, digest = call
+        if digest == ONE_TASK:
+            offer(ctx, tables.tasks, first)
+            done += 1
+            continue
         low = (namespace, queue, kind, digest, first)
         high = (namespace, queue, kind, digest, MAX_TOKEN)
         room = max_steps - done

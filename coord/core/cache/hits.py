@@ -14,15 +14,17 @@ from coord.core.blobs.attaching import RESULT
 from coord.core.blobs.store import DELETED, Blob
 from coord.core.cache.entries import span_of
 from coord.core.cache.state import Entry, EntryKey, candidate_key, turn_key
-from coord.core.schedules.records import DUE_LABEL
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import MAX_VERSIONS, version_in
+from coord.core.tasks.labels import DUE_LABEL
+from coord.core.tasks.lifecycle.ending import enter_finished
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered, join_line
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import COMPLETED, READY, SCHEDULED
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import enter_finished, leave
+from coord.core.tasks.transitions import leave
 from coord.core.tasks.versioning import late_version
 from coord.pointers import parse
 
@@ -34,9 +36,11 @@ def digest_of_payload(payload: Value) -> bytes:
     return b"t" + (payload.key if isinstance(payload, Ref) else key_of(payload))
 
 
-def look_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task, *, hedged: bool) -> bool:
+def look_up(
+    ctx: Context, tables: TaskTables, queue: Queue, task: Task, *, hedged: bool, later: bool
+) -> bool:
     """Complete a new task with `cache_ms` from the cache and return True, or prepare it to run. The
-    task is in no index."""
+    task is in no index. With `later`, it is only prepared."""
     if task.flow is None:
         task.cache_key = digest_of_payload(task.payload)
     else:
@@ -46,7 +50,7 @@ def look_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task, *, hedge
         task.cache_key = b"s" + key_of(task.cache_key + due.encode())
     if not task.cache_key or task.options.delay_ms or task.options.not_before_unix_ms:
         return False
-    key = _find(ctx, tables, task)
+    key = None if later else _find(ctx, tables, task)
     if key is not None:
         if is_ordered(task):  # its end leaves the line
             join_line(ctx, tables, queue, task)
@@ -67,9 +71,13 @@ def _take_turns(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> N
 
 
 def offer(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """Complete a candidate from the cache, unless a worker has it or has recorded a part of it."""
-    task = tables.tasks[serial]
-    if task.journal_size or not (task.state is READY or task.state is SCHEDULED):
+    """Complete a candidate from the cache, unless a worker has it or has recorded a part of it.
+    One with an ordered key gets another offer when its turn comes."""
+    task = tables.tasks.get(serial)
+    if task is None or task.journal_size or not (task.state is READY or task.state is SCHEDULED):
+        return
+    waits_turn = task.needs is not None and task.needs.waits_turn and ctx.level >= LIFECYCLE_LEVEL
+    if waits_turn or candidate_key(task) not in tables.cache.candidates:
         return
     key = _find(ctx, tables, task)
     if key is not None:

@@ -18,6 +18,7 @@ RETENTION_TIMER: Final = 415  # ident: the key of the entry; among `ResultCache.
 ROW_BYTES: Final = 250  # of a candidate or a job
 _ENTRY_BYTES: Final = 900
 _PART_BYTES: Final = 150  # of a fact or an item
+ONE_TASK: Final = b""  # in place of a digest, in a job for a single candidate
 _TURN_PREFIX: Final = "cache:"
 
 Call = tuple[str, str, str, bytes]
@@ -64,6 +65,12 @@ class ResultCache:
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
         return [self.entries, self.candidates, self.jobs]
+
+    def turn_came(self, task: Task) -> None:
+        """Have a result offered to one task, which has waited for its ordered key."""
+        job = (task.queue[0], task.queue[1], str(task.serial), ONE_TASK)
+        if job not in self.jobs:
+            self.jobs.insert(job, task.serial)
 
     def task_ended(self, task: Task) -> None:
         """Stop offering results to a task that has a `cache_key`."""

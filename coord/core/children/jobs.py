@@ -16,13 +16,14 @@ from coord.core.base.values import Value
 from coord.core.children.state import ChildTables, check, make_tables, tables_size
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
-from coord.core.tasks.attempts.suspension import resume
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import FamilyJob, JobKind, Link
+from coord.core.tasks.lifecycle.ending import cancel
+from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.retention import keep_completed
 from coord.core.tasks.states import COMPLETED, SUSPENDED
-from coord.core.tasks.transitions import arm, cancel
+from coord.core.tasks.transitions import arm
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.lifecycle import transitions as workflows
 from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS
@@ -128,8 +129,7 @@ def signal_parent(
     parent = tasks.tasks.edit(serial)
     wait = parent.wait if parent.state is SUSPENDED and not parent.parked else None
     if wait is not None and (not wait.key or name in wait.names):
-        resume(ctx, tasks, tasks.queues.edit(parent.queue), parent)
-        parent.wait = None
+        wake(ctx, tasks, parent, Wakeup.SIGNAL)
     revision = ctx.next_revision()
     if not parent.finished:  # finished tasks are ordered by the revision of their end
         parent.mod_revision = revision

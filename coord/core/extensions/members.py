@@ -11,10 +11,10 @@ from coord.core.children.jobs import release_child
 from coord.core.children.state import ChildTables
 from coord.core.tasks.attempts.leases import expire_task
 from coord.core.tasks.extensions import RETENTION_TIMER, Extension
+from coord.core.tasks.lifecycle.ending import unblock_key
 from coord.core.tasks.queues.turns import blocks_key
 from coord.core.tasks.retention import KEY_MS, RESULT_MS, forget_completed, kept_ms, task_extension
 from coord.core.tasks.states import COMPLETED
-from coord.core.tasks.transitions import unblock_key
 from coord.core.workflows.evaluation.engine import workflow_due
 from coord.core.workflows.lifecycle import keys
 from coord.core.workflows.lifecycle.extending import workflow_extension

@@ -70,8 +70,8 @@ from coord.core.tasks.attempts.leases import (
 from coord.core.tasks.attempts.spending import CHARGES_LEVEL, Charges
 from coord.core.tasks.commands.limits import charges_us, check_report, count_charges
 from coord.core.tasks.commands.shared import HOLDS
-from coord.core.tasks.creation import is_hedged
 from coord.core.tasks.errors import task_not_found
+from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm

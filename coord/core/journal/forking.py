@@ -24,9 +24,10 @@ from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables,
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.commands.shared import limits_of_task, span_of_task, task_id_in
-from coord.core.tasks.commands.submit import SubmitTasks, Submitted, submit
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
+from coord.core.tasks.lifecycle.admitting import Submitted, admit
+from coord.core.tasks.lifecycle.origins import Kind, Origin
 from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.retention import has_payload
@@ -107,8 +108,8 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         return refused
     entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
     token = source.token
-    copy = SubmitTasks([_spec(ctx, source, command)], traces=(command.trace,))
-    submitted = submit(ctx, tables.tasks, copy)
+    origin = Origin(Kind.FORK, trace=command.trace)
+    submitted = admit(ctx, tables.tasks, [_spec(ctx, source, command)], origin)
     if isinstance(submitted, Rejected) or submitted.tasks[0][2]:
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])

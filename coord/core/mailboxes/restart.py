@@ -30,10 +30,11 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts.reservations import end_attempt
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
+from coord.core.tasks.lifecycle.origins import Kind, Origin
+from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.mail import REPLY, Restart
 from coord.core.tasks.records import LastAttempt, Lease, Task
 from coord.core.tasks.spec import PayloadForm
-from coord.core.tasks.transitions import requeue
 from coord.core.tasks.versioning import clear_rejections
 from coord.pointers import is_pointer
 
@@ -78,10 +79,8 @@ def restart_task(
     end_attempt(ctx, task)
     clear_rejections(ctx, tasks, task)
     task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, _RESTARTED)
-    task.attempt = task.lost_leases = task.overloads = 0
-    task.wait = None
     note_error(task, "")
-    requeue(ctx, tasks, tasks.queues.edit(task.queue), task, 0)
+    readmit(ctx, tasks, task, Origin(Kind.RESTART))
     return None
 
 

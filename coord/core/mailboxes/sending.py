@@ -32,7 +32,7 @@ from coord.core.mailboxes.state import (
 )
 from coord.core.mailboxes.storing import check_messages, store_messages, validate_mailbox
 from coord.core.state import State
-from coord.core.tasks.creation import is_hedged
+from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.records import Task
 from coord.core.topics.errors import id_conflict

@@ -30,10 +30,10 @@ from coord.core.mailboxes.state import Agent, MailboxTables, topic_of
 from coord.core.mailboxes.turns import Receipt, count_scan, has_acted, receipts, state_version
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.causes import note_error
+from coord.core.tasks.lifecycle.ending import cancel, cancel_dead
 from coord.core.tasks.mail import MAILBOX, awaited_mailboxes, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CLAIMED, DEAD, SUSPENDED
-from coord.core.tasks.transitions import cancel, cancel_dead
 from coord.core.topics import pending
 
 _REVIEWED_AT_A_TIME: Final = 16

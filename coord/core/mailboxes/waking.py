@@ -27,8 +27,10 @@ from coord.core.mailboxes.state import (
 from coord.core.mailboxes.storing import check_subscription, open_mailbox
 from coord.core.mailboxes.succession import follow_declaration, review
 from coord.core.scheduling.needs import Needs, Strategy
-from coord.core.tasks.attempts.suspension import is_halted, resume
-from coord.core.tasks.commands.submit import SubmitTasks, submit
+from coord.core.tasks.attempts.suspension import is_halted
+from coord.core.tasks.lifecycle.admitting import admit
+from coord.core.tasks.lifecycle.origins import Kind, Origin
+from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.mail import MAILBOX, RECOVERY_LEVEL
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.pending import available
@@ -97,10 +99,7 @@ def _resume_receivers(ctx: Context, tables: MailboxTables, name: Name, by_timer:
         ctx.expiries_left -= 1
         if not by_timer and is_halted(tasks, tasks.tasks[serial]):
             continue
-        task = tasks.tasks.edit(serial)
-        resume(ctx, tasks, tasks.queues.edit(task.queue), task)
-        if task.wait is not None and not task.wait.key:  # one with a key keeps its deadline
-            task.wait = None
+        wake(ctx, tasks, tasks.tasks.edit(serial), Wakeup.MESSAGE)
     if name in tasks.mail.waiting:
         _postpone(ctx, tables, name, 1)
 
@@ -136,7 +135,7 @@ def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> Non
         spec.delay_ms = max(spec.delay_ms, min(delay_ms, _MAX_DELAY_MS))
     namespace, caller = ctx.namespace, ctx.caller
     ctx.namespace, ctx.caller = name[0], None  # the declaration was authorized, not the sender
-    submitted = submit(ctx, tables.tasks, SubmitTasks([spec]))
+    submitted = admit(ctx, tables.tasks, [spec], Origin(Kind.AGENT))
     ctx.namespace, ctx.caller = namespace, caller
     if isinstance(submitted, Rejected):  # for example, the queue is at its quota
         _postpone(ctx, tables, name, _REFUSED_MS)

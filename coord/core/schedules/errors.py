@@ -16,7 +16,7 @@ def schedule_not_found(name: str) -> Rejected:
 
 
 def run_is_open(name: str, run_id: str) -> Rejected:
-    """Return the refusal of a trigger that would overlap a run."""
+    """Return the refusal of a start that would overlap a run."""
     return refuse(Reason.SCHEDULE_BUSY, ("run_id", run_id), ("schedule", name))
 
 

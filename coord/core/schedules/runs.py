@@ -10,21 +10,15 @@ from coord.core.base.access import USER, Principal, Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, denied
 from coord.core.schedules.errors import author_is_gone
-from coord.core.schedules.records import (
-    DUE_LABEL,
-    SCHEDULE_LABEL,
-    Author,
-    Run,
-    Schedule,
-    Target,
-    task_of,
-)
+from coord.core.schedules.records import Author, Run, Schedule, Target, task_of
 from coord.core.schedules.state import STARTED, ScheduleTables
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import limits_in
-from coord.core.tasks.commands.submit import SubmitTasks, Submitted, submit
+from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
+from coord.core.tasks.lifecycle.admitting import Submitted, admit
+from coord.core.tasks.lifecycle.ending import cancel
+from coord.core.tasks.lifecycle.origins import Kind, Origin
 from coord.core.tasks.records import task_id_of
-from coord.core.tasks.transitions import cancel
 from coord.core.workflows.evaluation.engine import follow
 from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS, stop
 from coord.core.workflows.operations.start import START, StartWorkflow, WorkflowStarted
@@ -93,7 +87,7 @@ def start_run(
     else:
         spec = task_of(schedule)
         spec.labels |= {SCHEDULE_LABEL: name, DUE_LABEL: str(due_ms)}
-        submitted = submit(ctx, tables.tasks, SubmitTasks([spec]))
+        submitted = admit(ctx, tables.tasks, [spec], Origin(Kind.SCHEDULE))
         if not isinstance(submitted, Submitted):
             return submitted
         run = Run(submitted.tasks[0][1], "", due_ms, is_backfill)

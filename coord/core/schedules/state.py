@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
 from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.schedules.errors import run_is_open
 from coord.core.schedules.records import (
     NEVER,
     SCHEDULES_LEVEL,
@@ -22,9 +23,11 @@ from coord.core.schedules.records import (
     encode_schedule,
 )
 from coord.core.state import State
+from coord.core.tasks.overlap import ScheduledRun
+from coord.core.tasks.records import task_id_of
 from coord.core.workflows.lifecycle.transitions import has_pending_handlers
 from coord.core.workflows.state.records import GOES_ON, TERMINAL
-from coord.core.workflows.state.tables import FlowTables
+from coord.core.workflows.state.tables import FlowTables, find_definition
 
 STARTED: Final = "started"
 SKIPPED: Final = "skipped"
@@ -32,13 +35,24 @@ MISSED: Final = "missed"
 
 
 class ScheduleTables:
-    """The schedules, and the totals of all that ever existed."""
+    """The schedules, and the totals of all that ever existed. It implements `overlap.Schedules`."""
 
-    __slots__ = ("agenda", "blocked", "flows", "paused", "schedules", "size", "tasks", "totals")
+    __slots__ = (
+        "agenda",
+        "awaited",
+        "blocked",
+        "flows",
+        "paused",
+        "schedules",
+        "size",
+        "tasks",
+        "totals",
+    )
 
     def __init__(self, flows: FlowTables) -> None:
         self.flows = flows
         self.tasks = flows.tasks
+        self.tasks.schedules = self
         self.schedules: Table[Name, Schedule] = Table(
             "schedules", encode_schedule, decode_schedule, place=1200
         )
@@ -47,6 +61,7 @@ class ScheduleTables:
         # When the leader next has to look at each schedule. Every node keeps it, so a new leader
         # has nothing to compute. No command reads it.
         self.agenda: SortedKeys[tuple[int, Name]] = SortedKeys()
+        self.awaited: dict[int, Name] = {}
         self.size = 0
         self.paused = 0
         self.blocked = 0
@@ -95,16 +110,40 @@ class ScheduleTables:
         waits = self.must_wait(schedule, run)
         self._move(schedule, NEVER if waits else schedule.regular_wake_ms)
         if waits or schedule.backfill is not None:
-            self.tasks.end_watchers[run.serial] = partial(self._run_ended, schedule)
+            self.awaited[run.serial] = schedule.name
 
     def leave(self, schedule: Schedule) -> None:
         """Remove a schedule from the derived data, before it is changed or deleted."""
         self._count(schedule, -1)
         self._move(schedule, NEVER)
         if schedule.last_run is not None:
-            self.tasks.end_watchers.pop(schedule.last_run.serial, None)
+            self.awaited.pop(schedule.last_run.serial, None)
 
-    def _run_ended(self, schedule: Schedule) -> None:
+    def is_exclusive(self, run: ScheduledRun) -> bool:
+        """Any submitter can set labels, so the run must also match the schedule's target."""
+        schedule = self.schedules.get(run.schedule)
+        if schedule is None or schedule.policy.overlap == Overlap.ALLOW:
+            return False
+        if not run.workflow_id:
+            return dict(schedule.target.options).get("queue") == run.target
+        stored = find_definition(self.flows, run.schedule[0], schedule.target.definition)
+        return stored is not None and stored.definition.name == run.target
+
+    def check(self, run: ScheduledRun) -> Rejected | None:
+        other = self.open_run(self.schedules[run.schedule]) if self.is_exclusive(run) else None
+        if other is None:
+            return None
+        return run_is_open(run.schedule[1], other.workflow_id or task_id_of(other.serial))
+
+    def adopt(self, run: ScheduledRun) -> None:
+        if self.is_exclusive(run):
+            schedule = self.schedules.edit(run.schedule)
+            self.leave(schedule)
+            schedule.last_run = Run(run.serial, run.workflow_id, run.due_ms, is_backfill=False)
+            self.enter(schedule)
+
+    def run_ended(self, serial: int) -> None:
+        schedule = self.schedules[self.awaited.pop(serial)]
         self._move(schedule, min(schedule.regular_wake_ms, schedule.backfill_wake_ms))
 
     def _move(self, schedule: Schedule, wake_ms: int) -> None:
@@ -178,5 +217,5 @@ def check(state: State) -> None:
         invariant(is_ahead, "next due time is after the position", one.name)
         if one.wake_ms > min(one.regular_wake_ms, one.backfill_wake_ms):
             run = tables.open_run(one)
-            is_woken = run is not None and run.serial in tables.tasks.end_watchers
+            is_woken = run is not None and run.serial in tables.awaited
             invariant(is_woken, "a waiting schedule is woken by its run", one.name)

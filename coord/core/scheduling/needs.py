@@ -90,7 +90,7 @@ ORDERED: Final = frozenset({int(Strategy.ORDERED), int(Strategy.ORDERED_BLOCKING
 class Needs(NamedTuple):
     """`concurrency_limit`: so many tasks of the queue with this `concurrency_key` run at a time.
     `fairness_key`: the tenant on whose account the task is handed out. `concurrency_strategy`: a
-    `Strategy`; `coord.core.tasks.creation` carries it out. `affinity_key`: the task waits for the
+    `Strategy`; the lifecycle of tasks carries it out. `affinity_key`: the task waits for the
     worker of this key, for `affinity_wait_ms` at most. `affinity_over`: it has waited, and goes to
     any worker from now on. `waits_turn`, `line_owner`: see `coord.core.tasks.queues.turns`."""
 

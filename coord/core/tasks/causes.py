@@ -29,6 +29,7 @@ class Cause(IntEnum):
     MADE_WAY = 10  # for the newer task of its concurrency key with this serial
     WORKFLOW_STOPPED = 11
     PARENT_CANCELLED = 12  # the task with this serial
+    HEDGE_LOST = 13  # to the copy with this serial
 
 
 _TOTAL_TIMEOUT: Final = "total time-out"
@@ -43,6 +44,7 @@ _STORED: Final = {
     Cause.NOT_STARTED: "no worker took it within {} ms",
     Cause.KEY_IN_USE: "its concurrency key was in use by task t{}",
     Cause.WORKFLOW_STOPPED: "its workflow does not need it any more",
+    Cause.HEDGE_LOST: "its copy t{} finished first",
     Cause.PARENT_CANCELLED: "its parent t{} was cancelled",
     Cause.MADE_WAY: "it made way for task t{}, which has the same concurrency key",
 }

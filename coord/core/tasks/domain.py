@@ -15,6 +15,7 @@ from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
 from coord.core.tasks.commands import claim, limits, match, queues, reports, submit
 from coord.core.tasks.errors import EARLIER, SENTENCES
 from coord.core.tasks.invariants import check, check_step, mark
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queues.chores import go_on, has_chores
 from coord.core.tasks.rebuilding import rebuild
 from coord.core.tasks.records import TASK, TASK_TIMER, Task
@@ -23,7 +24,7 @@ from coord.core.tasks.tables import TaskTables, make_tables
 
 
 # A reply is kept for every request, so the frequent ones are measured without a traversal.
-def _tasks_size(reply: submit.Submitted | claim.Claimed) -> int:
+def _tasks_size(reply: Submitted | claim.Claimed) -> int:
     return ITEM_BYTES * len(reply.tasks)
 
 
@@ -56,7 +57,7 @@ def _convert(ctx: Context, tables: TaskTables, serial: int) -> None:
 
 
 _REPLIES: Final[Mapping[int, ReplyKind]] = {
-    5: ReplyKind(submit.Submitted, _tasks_size),
+    5: ReplyKind(Submitted, _tasks_size),
     6: ReplyKind(claim.Claimed, _tasks_size, _has_tasks),
     7: ReplyKind(ItemOutcome),
     8: ReplyKind(reports.ItemOutcomes, _items_size),

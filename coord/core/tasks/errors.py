@@ -60,7 +60,17 @@ def task_finished(task: Task) -> Rejected:
     return refuse(Reason.TASK_FINISHED, ("state", task.state.name), ("task_id", task.task_id))
 
 
+def lost_hedge(task: Task, winner: int) -> Rejected:
+    values = (("state", task.state.name), ("task_id", task.task_id), ("winner", task_id_of(winner)))
+    return refuse(Reason.TASK_FINISHED, *values)
+
+
 def _task_finished(values: Values) -> str:
+    if "winner" in values:
+        return (
+            f"task {values['task_id']} cannot be retried, because it belongs to the losing copy of "
+            f"a hedged call: see the winner, task {values['winner']}"
+        )
     return f"task {values['task_id']} is already {values['state']}"
 
 

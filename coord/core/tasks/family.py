@@ -41,6 +41,7 @@ class Link:
     called: bool  # the parent gets a signal whenever it ends, and it is cancelled with the parent
     hedged: bool  # it may be one of two copies, or descends from such a task
     kept: bool = True
+    won: bool = False  # see `coord.core.tasks.lifecycle.hedges`
 
 
 class JobKind(IntEnum):
@@ -121,7 +122,8 @@ def child_in_signal(name: str) -> str:
 
 
 def _encode_link(child: int, link: Link) -> Row:
-    return (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+    row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+    return (*row, True) if link.won else row
 
 
 def _decode_link(row: GivenRow) -> tuple[int, Link]:

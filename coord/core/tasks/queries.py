@@ -18,11 +18,11 @@ from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.attempts.leases import check_holder, not_held
 from coord.core.tasks.causes import error_text
-from coord.core.tasks.creation import trace_of
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.extensions import queue_scope
 from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.lifecycle.inheriting import trace_of
 from coord.core.tasks.mail import shown_signals
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queues.indexes import WINDOW_MS, quantile_ms

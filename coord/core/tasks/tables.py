@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final, TypeVar
 
 from coord.core.base.context import Context
@@ -24,6 +24,7 @@ from coord.core.tasks.extensions import Extensions
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
 from coord.core.tasks.mail import Mail
+from coord.core.tasks.overlap import Schedules
 from coord.core.tasks.queues.records import (
     NamespaceQuota,
     NamespaceUse,
@@ -64,7 +65,6 @@ class TaskTables:
         "compact_after",
         "declared",
         "elsewhere",
-        "end_watchers",
         "extensions",
         "family",
         "finished",
@@ -81,6 +81,7 @@ class TaskTables:
         "reorders",
         "retention_timers",
         "retries",
+        "schedules",
         "scheduling",
         "sessions",
         "settings",
@@ -141,12 +142,11 @@ class TaskTables:
         # Forgotten tasks whose journals `coord.core.journal` has not removed yet.
         self.left_journals: SortedKeys[int] = SortedKeys()
         self.left_journals_size = 0  # bytes
-        # What to call when the run with a serial ends. It may change only derived data.
-        self.end_watchers: dict[int, Callable[[], None]] = {}
         self.boards = BoardStore(self.blobs, self.other_bytes)  # `coord.core.boards` lists these
         self._shared: dict[Any, Any] = {}
         # What evaluates workflows. It registers itself, and no task needs it before that.
         self.flows: Flows
+        self.schedules: Schedules
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""

@@ -9,25 +9,22 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.invariants import InvariantViolation, invariant
-from coord.core.base.request import EventKind
+from coord.core.base.invariants import InvariantViolation
+from coord.core.base.request import EventKind, labels_of
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending, Holder, pins_of, tenants_of
 from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
-from coord.core.scheduling.needs import Needs, Strategy, with_costs, with_rejections
-from coord.core.scheduling.versions import version_in
-from coord.core.tasks.accounting import is_compact, leave_journal, resize, take_off, task_size
+from coord.core.scheduling.needs import Needs, with_costs, with_rejections
+from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
-from coord.core.tasks.family import TASK_SIGNAL, Family, JobKind
 from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
-from coord.core.tasks.queues.quota import drop_surplus
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.queues.turns import blocks_key, is_in_line, is_ordered, join_line, leave_line
+from coord.core.tasks.queues.turns import blocks_key
 from coord.core.tasks.records import (
     TASK,
     TASK_TIMER,
@@ -38,12 +35,8 @@ from coord.core.tasks.records import (
     Task,
     UseKey,
     rank_key,
-    task_id_of,
 )
 from coord.core.tasks.retention import (
-    keep_completed,
-    keep_for_flow,
-    keep_for_parent,
     purged_at_ms,
 )
 from coord.core.tasks.states import (
@@ -58,7 +51,6 @@ from coord.core.tasks.states import (
 )
 from coord.core.tasks.tables import TaskTables
 
-_TASK_FINISHED: Final = EventKind.TASK_FINISHED
 _TASK_READY: Final = EventKind.TASK_READY
 _SUCCESS: Final = Result.SUCCESS
 
@@ -135,171 +127,24 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     return token
 
 
-def finish(ctx: Context, tables: TaskTables, queue: Queue, task: Task, end: TaskState) -> None:
-    """To COMPLETED, DEAD or CANCELLED, from any unfinished state."""
-    leave(ctx, tables, queue, task)
-    enter_finished(ctx, tables, queue, task, end)
-
-
-def cancel(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """To CANCELLED, from any unfinished state. A holder is notified that its lease has ended."""
-    held_with = task.token if task.state is CLAIMED else 0
-    finish(ctx, tables, queue, task, CANCELLED)
-    if held_with:
-        ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, held_with)
-
-
-def enter_finished(
-    ctx: Context, tables: TaskTables, queue: Queue, task: Task, end: TaskState
-) -> None:
-    """Into a final state. The task is in no index: it is new, or `leave` was called."""
-    if task.needs is not None and not task.finished:
-        tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
-    was_in_line = task.needs is not None and is_in_line(task)
-    task.state = end
-    task.wait = None
-    task.mod_revision = ctx.next_revision()
-    task.since_ms = ctx.now_ms
-    task.finished_wall_ms = ctx.wall_ms
-    _count_end(queue, task)
-    if task.cache_key:
-        tables.cache.task_ended(task)
-    if tables.recorder is not None:
-        tables.recorder.task_finished(task)
-    tables.mail.hooks.ended(ctx, task)
-    if was_in_line and task.needs is not None and not blocks_key(task):
-        leave_line(ctx, tables, queue, task)
-        tables.mail.left_line(task.queue[0], task.needs.concurrency_key)
-    enter(ctx, tables, queue, task)
-    if task.flow is not None:
-        keep_for_flow(ctx, tables, queue, task)
-        tables.flows.ended(ctx, task)
-    elif task.kept and end is COMPLETED:
-        keep_for_parent(ctx, tables, queue, task)
-        drop_surplus(ctx, tables, queue)
-    elif is_compact(tables, task):
-        keep_completed(ctx, tables, queue, task)
-        drop_surplus(ctx, tables, queue)
-    else:
-        resize(tables, queue, task, task_size(task, compact=False))
-        arm(ctx, task)
-        tables.finished[task.serial] = None
-    if task.serial in tables.end_watchers:
-        tables.end_watchers.pop(task.serial)()
-    if tables.family.links.size:
-        _tell_family(tables.family, task)
-    if tables.boards.watching:
-        tables.boards.task_ended(task.serial)
-    ctx.emit(_TASK_FINISHED, task_id_of(task.serial))
-    while not ctx.level and len(tables.finished) > ctx.limits.max_finished_tasks:
-        forget(ctx, tables, next(iter(tables.finished)))
-
-
-def _count_end(queue: Queue, task: Task) -> None:
-    end = task.state
-    if end is COMPLETED:
-        queue.completed_total += 1
-    elif end is DEAD:
-        queue.dead_total += 1
-    elif end is CANCELLED:
-        queue.cancelled_total += 1
-    else:
-        raise InvariantViolation("a task ends in a final state", (task.serial, end))
-
-
-def _tell_family(family: Family, task: Task) -> None:
-    """A task has ended. The children of a dead one continue, because it can be retried."""
-    family.child_ended(task.serial, TASK_SIGNAL + task.task_id)
-    if task.state is COMPLETED:
-        family.visit_children(JobKind.RELEASE, task.serial)
-    elif task.state is CANCELLED:
-        family.visit_children(JobKind.CANCEL, task.serial)
-
-
-def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """Purge a finished task that is not in a retention line. This takes no revision, because no
-    client can wait for it."""
-    task = tables.tasks.remove(serial)
-    invariant(task.finished, "forgotten task is finished", task)
-    queue = tables.queues.edit(task.queue)
-    leave(ctx, tables, queue, task)
-    if blocks_key(task):
-        leave_line(ctx, tables, queue, task)
-    take_off(ctx, tables, queue, task)
-    leave_journal(tables, task)
-    if task.idempotency_key:
-        queue.known_keys.pop(task.idempotency_key)
-    if task.kept and task.state is COMPLETED:
-        queue.kept_by_parents -= 1
-    elif task.flow is None:
-        del tables.finished[serial]
-    elif task.state is COMPLETED:
-        queue.kept_by_flows -= 1
-    tables.family.remove(serial)
-    tables.extensions.remove(serial)
-    if serial in tables.blobs.owners:
-        tables.blobs.left_owners.add(serial)
-    if task.state is not COMPLETED:
-        tables.family.visit_children(JobKind.RELEASE, serial)
-        tables.mail.hooks.purged(serial)
-    ctx.timers.disarm(TASK_TIMER, serial)
-
-
-def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """DEAD or CANCELLED back to its queue, with fresh attempts and a fresh total time-out."""
-    if not tables.mail.hooks.prepare_retry(ctx, task):
-        return
-    leave(ctx, tables, queue, task)
-    if task.flow is None:
-        del tables.finished[task.serial]
-    else:
-        tables.flows.retried(ctx, task)
-    tables.boards.keep_watches(task.serial)
-    tables.extensions.retried(task.serial, ctx.now_ms)
-    task.extended = False
-    task.attempt = 0
-    if ctx.level >= 1:
-        task.lost_leases = 0
-        task.overloads = 0
-    task.finished_wall_ms = 0
-    tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=1)
-    reservations.end_attempt(ctx, task)
-    reservations.carry_over(ctx, tables, queue, task)
-    if task.needs is not None and task.needs.affinity_over:
-        task.needs = tables.share_needs(task.needs._replace(affinity_over=False))
-    total_ms = task.options.total_timeout_ms
-    task.dies_at_ms = ctx.now_ms + total_ms if total_ms else 0
-    queue.retried_total += 1
-    if is_ordered(task):
-        join_line(ctx, tables, queue, task)
-    wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
-
-
-def cancel_dead(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """DEAD to CANCELLED, for a task that belongs to no workflow."""
-    leave(ctx, tables, queue, task)
-    del tables.finished[task.serial]
-    tables.extensions.retried(task.serial, ctx.now_ms)
-    task.extended = False
-    enter_finished(ctx, tables, queue, task, CANCELLED)
-
-
-def unblock_key(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """Cancel a dead task that blocks its ordered key. A task of a workflow stays dead, because its
-    node has already recorded that, and only stops blocking."""
-    assert task.needs is not None
-    if task.flow is None:
-        cancel_dead(ctx, tables, queue, task)
-        return
-    leave_line(ctx, tables, queue, task)
-    task.needs = tables.share_needs(task.needs._replace(concurrency_strategy=int(Strategy.ORDERED)))
-    task.mod_revision = ctx.next_revision()
-
-
 def requeue(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms: int) -> None:
     """CLAIMED back to its queue."""
     leave(ctx, tables, queue, task)
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms + delay_ms)
+
+
+def relabel(ctx: Context, tables: TaskTables, task: Task, labels: dict[str, str]) -> None:
+    """Replace the labels of an unfinished task that no worker holds. It keeps its place."""
+    queue, is_ready = tables.queues.edit(task.queue), task.state is READY
+    before = gates_for(tables.scheduling, task) if is_ready else NO_GATES
+    task.labels = tables.share(labels_of(labels))
+    task.mod_revision = ctx.next_revision()
+    after = gates_for(tables.scheduling, task) if is_ready else NO_GATES
+    if before != after:
+        look_for(ctx, tables.scheduling, after)
+        ranks.rekey(queue, task, before, after)
+        announce_ready(ctx, queue)
+    resize(tables, queue, task, task_size(task, compact=False))
 
 
 def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

@@ -22,10 +22,9 @@ from coord.core.scheduling.needs import Needs, Rejections, pinned_to, with_rejec
 from coord.core.scheduling.state import note_code, worker_for_edit
 from coord.core.scheduling.versions import version_in, with_version
 from coord.core.tasks.attempts.reservations import gates_for
-from coord.core.tasks.family import Parent
 from coord.core.tasks.parking import CHANGED_LEVEL, has_changed, rejections_of
 from coord.core.tasks.queues.ranks import change_needs
-from coord.core.tasks.records import Lease, Task, serial_of
+from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import READY, SUSPENDED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready, leave, wait_or_ready
@@ -33,11 +32,6 @@ from coord.core.tasks.transitions import announce_ready, leave, wait_or_ready
 _MAX_CODES: Final = 8
 _MAX_SESSIONS: Final = 256
 _FALLBACK_DELAY_MS: Final = 30_000
-
-
-def version_of_parent(tables: TaskTables, parent: Parent | None) -> str:
-    """Return the version of a parent that was checked; "" if there is none."""
-    return "" if parent is None else version_in(tables.tasks[serial_of(parent.task_id)].needs)
 
 
 def pinned_needs(

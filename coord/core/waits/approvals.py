@@ -42,10 +42,10 @@ from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables,
 from coord.core.state import State
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
-from coord.core.tasks.attempts.suspension import resume
 from coord.core.tasks.commands.shared import HOLDS
-from coord.core.tasks.creation import is_hedged
 from coord.core.tasks.errors import task_finished, task_not_found
+from coord.core.tasks.lifecycle.hedges import is_hedged
+from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import errors
@@ -229,7 +229,7 @@ def _deliver(
     task = tasks.tasks.edit(serial)
     if task.wait is not None and (not task.wait.key or signal in task.wait.names):
         if task.state is SUSPENDED and not task.parked:
-            resume(ctx, tasks, tasks.queues.edit(task.queue), task)
+            wake(ctx, tasks, task, Wakeup.SIGNAL)
         task.wait = None  # with its deadline: the decision counts however late a worker reads it
     task.mod_revision = ctx.next_revision()
     decision = {"approved": command.approve, "by": by}

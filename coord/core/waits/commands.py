@@ -47,10 +47,11 @@ from coord.core.journal.state import (
 )
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
-from coord.core.tasks.attempts.suspension import resume, suspend
+from coord.core.tasks.attempts.suspension import suspend
 from coord.core.tasks.commands.shared import HOLDS, SUBMITS, task_id_in
 from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal
+from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import approvals, errors, legacy
@@ -279,8 +280,7 @@ def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected |
         return Signalled(known=False, woken=True)
     wakes = wait is not None and not wait.key
     if wakes:
-        resume(ctx, journals.tasks, journals.tasks.queues.edit(task.queue), task)
-        task.wait = None
+        wake(ctx, journals.tasks, task, Wakeup.SIGNAL)
     task.mod_revision = ctx.next_revision()
     entry = Entry(command.signal_id, _SIGNAL, command.value, 0, 0, "", ctx.wall_ms, command.name)
     add_entry(ctx, journals, task, entry)
@@ -298,8 +298,7 @@ def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:
 def _wake(ctx: Context, tables: JournalTables, task: Task, wait: Wait, command: SignalTask) -> None:
     """End the wait of a suspended task with the signal that has just come."""
     tasks, wall_ms = tables.tasks, ctx.wall_ms
-    resume(ctx, tasks, tasks.queues.edit(task.queue), task)
-    task.wait = None
+    wake(ctx, tasks, task, Wakeup.SIGNAL)
     name, value = command.name, command.value
     add_entry(ctx, tables, task, Entry(command.signal_id, _TAKEN, b"", 0, 0, "", wall_ms, name))
     last = task.last_attempt

@@ -29,7 +29,8 @@ from coord.core.tasks.commands.reports import (
     HeartbeatTasks,
     ItemOutcomes,
 )
-from coord.core.tasks.commands.submit import SubmitTasks, Submitted, TaskChanged
+from coord.core.tasks.commands.submit import SubmitTasks, TaskChanged
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import common_pb2, lock_pb2, session_pb2, task_pb2
 from coord.pb import etcd_kv_pb2 as kv_pb

@@ -21,7 +21,8 @@ from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.queues import RedriveQueue
 from coord.core.tasks.commands.reports import FailItem, FailTasks
-from coord.core.tasks.commands.submit import RetryTask, SubmitTasks, Submitted, TaskChanged
+from coord.core.tasks.commands.submit import RetryTask, SubmitTasks, TaskChanged
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine

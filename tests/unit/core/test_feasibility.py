@@ -11,7 +11,8 @@ from coord.core.scheduling.feasibility import MAX_STEPS
 from coord.core.scheduling.needs import Needs
 from coord.core.tasks.commands.queues import SetQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
-from coord.core.tasks.commands.submit import SubmitTasks, Submitted
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs
 

@@ -6,7 +6,8 @@ import pytest
 
 from coord.core.base.build import COMPILED
 from coord.core.scheduling.commands import PauseLimit, SetLimit
-from coord.core.tasks.commands.submit import SubmitTasks, Submitted
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_work import apply_all, work_of
 from tests.support.scheduling_world import SchedulingWorld, needs

@@ -15,8 +15,9 @@ from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, S
 from coord.core.tasks.attempts.retrying import DEFAULT_MAX_LOST_LEASES, return_delay_ms
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks
 from coord.core.tasks.commands.reports import FailItem, FailTasks, ReleaseItem, ReleaseTasks
-from coord.core.tasks.commands.submit import RetryTask, SubmitTasks, Submitted
+from coord.core.tasks.commands.submit import RetryTask, SubmitTasks
 from coord.core.tasks.explain.task import Explanation, explain_task
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState

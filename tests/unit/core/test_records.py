@@ -28,7 +28,8 @@ from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.match import Matched, WaitingClaim
 from coord.core.tasks.commands.queues import QueueDeleted, Redriven
 from coord.core.tasks.commands.reports import ItemOutcomes
-from coord.core.tasks.commands.submit import Submitted, TaskChanged
+from coord.core.tasks.commands.submit import TaskChanged
+from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.records import rank_key, serial_of, serial_of_rank, task_id_of
 from coord.core.topics.publishing import Published
 from coord.core.workflows.operations.common import NodeChanged

@@ -15,7 +15,7 @@ from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.creation import MAX_REPLACED
+from coord.core.tasks.lifecycle.creation import MAX_REPLACED
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 

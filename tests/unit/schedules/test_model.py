@@ -27,9 +27,10 @@ from coord.core.schedules.commands import (
     ResumeSchedule,
     TriggerSchedule,
 )
-from coord.core.schedules.records import DUE_LABEL, Overlap, Timing
+from coord.core.schedules.records import Overlap, Timing
 from coord.core.schedules.state import schedule_tables
 from coord.core.tasks.commands.submit import CancelTask
+from coord.core.tasks.labels import DUE_LABEL
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import CANCELLED
 from coord.runtime.schedules.planning import plan

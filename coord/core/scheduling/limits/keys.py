@@ -35,6 +35,9 @@ REKEYING: Final = "rekeying"
 """The obstacle of a limit whose tasks are being given other keys. Until all have theirs, nobody
 knows what is in use of a key."""
 
+DEPTH_LABEL: Final = "coord/depth/"
+"""Followed by the name of a limit: see `coord.core.tasks.lifecycle.inheriting`."""
+
 _NEVER: Final = 1 << 62
 _AS_NEW: Final = Moment(_NEVER, 0)  # nothing is owed by then, and nothing was spent
 _FORGOTTEN_AT_ONCE_MS: Final = 1_000  # keys that have nothing to say go together
@@ -57,10 +60,13 @@ def key_of(tables: SchedulingTables, limit: Name, labels: Labels, serial: int) -
     by = _label_of(tables, limit, serial)
     if not by:
         return None
+    key, depth, depth_label = "", "", DEPTH_LABEL + limit[1]
     for label, value in labels:
         if label == by:
-            return (limit, by, value)
-    return (limit, by, "")
+            key = value
+        elif label == depth_label:
+            depth = value
+    return (limit, by, f"{key} (depth {depth})" if depth else key)
 
 
 def gates_of(

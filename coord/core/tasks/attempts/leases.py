@@ -22,9 +22,10 @@ from coord.core.tasks.attempts.retrying import (
     return_delay_ms,
     try_again,
 )
-from coord.core.tasks.attempts.suspension import resume
 from coord.core.tasks.causes import Cause, cause_of, note_cause
 from coord.core.tasks.errors import task_finished, task_not_claimed, task_not_found
+from coord.core.tasks.lifecycle.ending import end, forget
+from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import TASK_TIMER, Lease, Task, serial_of
 from coord.core.tasks.retention import extend_task
@@ -33,8 +34,6 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import (
     announce_ready,
     arm,
-    finish,
-    forget,
     is_overdue,
     leave,
     requeue,
@@ -137,7 +136,7 @@ def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
         elif task.needs is not None:
             _open_to_all(ctx, tables, task, task.needs)
     elif task.state is SUSPENDED:
-        resume(ctx, tables, tables.queues.edit(task.queue), tables.tasks.edit(serial))
+        wake(ctx, tables, tables.tasks.edit(serial), Wakeup.TIMER)
     elif lease is None:
         _time_has_come(ctx, tables, task)
     elif 0 < lease.attempt_ends_at_ms <= now_ms:
@@ -169,12 +168,12 @@ def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
     wait_or_ready(ctx, tables, queue, task, task.ready_at_ms)
 
 
-def lose_held(ctx: Context, tables: TaskTables, serial: int, end: SessionEnd) -> None:
+def lose_held(ctx: Context, tables: TaskTables, serial: int, how: SessionEnd) -> None:
     """Handle the end of the holder's session."""
-    if end is SessionEnd.RESTORED:
+    if how is SessionEnd.RESTORED:
         _take_back(ctx, tables, serial)
     else:
-        _lose_lease(ctx, tables, serial, cause_of(end))
+        _lose_lease(ctx, tables, serial, cause_of(how))
 
 
 def _take_back(ctx: Context, tables: TaskTables, serial: int) -> None:
@@ -234,7 +233,7 @@ def time_out_waiting(ctx: Context, tables: TaskTables, task: Task) -> None:
         return
     task = tables.tasks.edit(task.serial)
     note_cause(ctx, task, Cause.NOT_STARTED, task.options.schedule_to_start_timeout_ms)
-    finish(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
+    end(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
 
 
 def _time_out_task(ctx: Context, tables: TaskTables, serial: int) -> None:
@@ -242,6 +241,6 @@ def _time_out_task(ctx: Context, tables: TaskTables, serial: int) -> None:
     task = tables.tasks.edit(serial)
     held_with = task.token if task.lease is not None else 0
     note_cause(ctx, task, Cause.TOTAL_TIMEOUT, task.options.total_timeout_ms)
-    finish(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
+    end(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
     if held_with:
         ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, held_with)

@@ -15,12 +15,13 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.scheduling.limits import rates
 from coord.core.tasks.attempts.reservations import end_attempt
+from coord.core.tasks.lifecycle.ending import end
 from coord.core.tasks.queues.records import Queue, QueueRetries
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import DEAD
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import finish, requeue
+from coord.core.tasks.transitions import requeue
 
 _DEFAULT_JITTER_PERMILLE: Final = 200
 MAX_OVERLOADS: Final = 100
@@ -46,7 +47,7 @@ def end_failed_attempt(
     queue = tables.queues.edit(task.queue)
     end_attempt(ctx, task)
     if not retryable:
-        finish(ctx, tables, queue, task, DEAD)
+        end(ctx, tables, queue, task, DEAD)
     elif task.attempt >= attempts_allowed(ctx.level, task):
         give_up(ctx, tables, queue, task)
     else:
@@ -133,7 +134,7 @@ def give_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """End a task whose attempts or lost leases are used up; or pause its queue, where it keeps its
     place and has fresh attempts. `queue` and `task` come from `edit`."""
     if task.options.on_exhausted != _PAUSE:
-        finish(ctx, tables, queue, task, DEAD)
+        end(ctx, tables, queue, task, DEAD)
         return
     if not queue.paused:
         queue.paused = True

@@ -14,11 +14,12 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.flows import Halt
+from coord.core.tasks.lifecycle.ending import cancel
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import LastAttempt, Lease, Task, Wait
 from coord.core.tasks.states import READY, SUSPENDED
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import arm, cancel, enter, leave, wait_or_ready
+from coord.core.tasks.transitions import arm, enter, leave, wait_or_ready
 
 
 def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:
@@ -41,13 +42,6 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     arm(ctx, task)
     resize(tables, queue, task, task_size(task, compact=False))
     ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
-
-
-def resume(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """SUSPENDED back to its queue, where it has its old place. Both come from `edit`."""
-    leave(ctx, tables, queue, task)
-    task.attempt -= 1  # the next holder continues this attempt
-    wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
 
 
 def is_halted(tables: TaskTables, task: Task) -> bool:

@@ -26,15 +26,17 @@ from coord.core.tasks import legacy
 from coord.core.tasks.attempts.retrying import forget_retries, note_resumed, set_retries_per_minute
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.commands.shared import named_queue, queue_in
-from coord.core.tasks.creation import queue_for_edit
 from coord.core.tasks.errors import being_deleted, being_redriven, queue_not_empty, queue_not_found
+from coord.core.tasks.lifecycle.creation import queue_for_edit
+from coord.core.tasks.lifecycle.ending import cancel, forget
+from coord.core.tasks.lifecycle.readmitting import exclusive_run, readmit
 from coord.core.tasks.queues.chores import forget_reorder, go_on_redriving, may_revive, set_order
 from coord.core.tasks.queues.quota import check_new_queues, kept_tasks, leave_namespace
 from coord.core.tasks.queues.records import MAX_RETRIES_PER_MINUTE, Queue, Redrive, RetentionPolicy
 from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import announce_ready, cancel, forget, revive
+from coord.core.tasks.transitions import announce_ready
 
 _REDRIVE_US: Final = 6
 
@@ -243,6 +245,7 @@ def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejecte
     queue = tables.queues.edit(name)
     dead = islice(queue.dead, command.limit)
     serials = [one for one in dead if ctx.scans_left <= 0 or may_revive(ctx, tables, one)]
+    serials = _one_of_each_schedule(ctx, tables, serials)
     at_once = ctx.limits.max_redriven_at_once
     if ctx.level >= 1 and len(serials) > (at_once if ctx.scans_left > 0 else 0):
         rest = Redrive(name, serials[0], serials[-1], ctx.revision)
@@ -250,8 +253,17 @@ def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejecte
         go_on_redriving(ctx, tables, name, at_once)
         return Redriven(len(serials), ctx.revision)
     for serial in serials:
-        revive(ctx, tables, queue, tables.tasks.edit(serial))
+        readmit(ctx, tables, tables.tasks.edit(serial))
     return Redriven(len(serials), ctx.revision)
+
+
+def _one_of_each_schedule(ctx: Context, tables: TaskTables, serials: list[int]) -> list[int]:
+    """Leave out the runs that would overlap an earlier one of the list."""
+    first: dict[object, int] = {}
+    for serial in serials:
+        run = exclusive_run(tables, tables.tasks[serial], ctx.level)
+        first.setdefault(serial if run is None else run.schedule, serial)
+    return list(first.values())
 
 
 REDRIVE: Final = CommandSpec(

@@ -35,13 +35,16 @@ from coord.core.tasks.attempts.reservations import waive_estimates
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import HOLDS, ITEM_US, validate_lease
-from coord.core.tasks.errors import not_in_workflow
+from coord.core.tasks.errors import not_in_workflow, task_finished
 from coord.core.tasks.flows import MAP_ITEM_US, Commit
+from coord.core.tasks.lifecycle.ending import end, lose_hedge, win_hedge
+from coord.core.tasks.lifecycle.hedges import hedged_callers, winner_over
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.mail import MAILBOXES_LEVEL, Restart
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import arm, finish, requeue
+from coord.core.tasks.transitions import arm, requeue
 from coord.core.tasks.versioning import clear_rejections, reject
 from coord.core.workflows.definitions.validation import check_commit
 from coord.pointers import POINTER_BYTES
@@ -197,7 +200,7 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     lease.result, lease.charges = Result.SUCCESS, item.charges
     if tables.recorder is not None:
         tables.recorder.task_completing(task, lease)
-    finish(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
+    end(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
     return _done(task)
 
 
@@ -206,6 +209,10 @@ def _commit(
 ) -> Rejected | None:
     """Carry out all that a task leaves to its workflow and to topics, or nothing."""
     commit = item.commit
+    sends = commit is not None and commit.has_mail and ctx.level >= LIFECYCLE_LEVEL
+    if sends and (winner := winner_over(tables, task)):  # its cancellation is still queued
+        lose_hedge(ctx, tables, task, winner)
+        return task_finished(task)
     if task.flow is None:
         refused = None if commit is not None and commit.is_only_mail else not_in_workflow(task)
     else:
@@ -216,6 +223,8 @@ def _commit(
         refused = tables.mail.hooks.check_commit(ctx, commit)
         if refused is None:
             tables.mail.hooks.commit(ctx, commit)
+            for copy in hedged_callers(tables, task):
+                win_hedge(ctx, tables, copy)
     if refused is None and task.flow is not None:
         tables.flows.commit(ctx, task, lease, commit)
     return refused

@@ -13,8 +13,6 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.attaching import NO_UPLOAD, PAYLOAD, attach, find_upload, use_up
 from coord.core.domain import CommandSpec, always, compression_trim
-from coord.core.scheduling.gangs import in_gang
-from coord.core.scheduling.versions import AppVersion
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.attempts.leases import settle_task
@@ -27,27 +25,21 @@ from coord.core.tasks.commands.shared import (
     task_id_in,
     validate_lease,
 )
-from coord.core.tasks.creation import (
-    MAX_REPLACED,
-    check_parent,
-    create_task,
-    link_to,
-    queue_for_edit,
-    replaced_by_each,
-    trace_of_parent,
-)
 from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedAck
-from coord.core.tasks.queues.quota import Digests, check_gang, check_pins, check_submit
-from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.lifecycle.admitting import Submitted, admit
+from coord.core.tasks.lifecycle.creation import (
+    MAX_REPLACED,
+)
+from coord.core.tasks.lifecycle.ending import cancel, unblock_key
+from coord.core.tasks.lifecycle.inheriting import origin_of_child
+from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
 from coord.core.tasks.queues.turns import blocks_key
-from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.tasks.states import CANCELLED, DEAD
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import cancel, revive, unblock_key
-from coord.core.tasks.versioning import pinned_needs, version_of_parent
 from coord.pointers import POINTER_BYTES
 
 _TASK_US: Final = 12
@@ -83,12 +75,6 @@ class SubmitTasks:
     version: str = ""  # of the submitter; from level 8 on
     traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
     acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace; from level 9 on
-
-
-class Submitted(NamedTuple):
-    """One (task_id, revision, existed) per task, in order."""
-
-    tasks: tuple[tuple[str, int, bool], ...]
 
 
 def _submitted_queues(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:
@@ -170,7 +156,9 @@ def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     special = sum([spec.max_attempts != 0 or spec.delay_ms != 0 for spec in command.tasks])
     queue = state.queues.get((namespace, command.tasks[0].queue)) if command.tasks else None
     each = _TASK_US if queue is None else _TASK_US + len(queue.ready.views) * _VIEW_US
-    each += _CHILD_US if command.parent is not None else 0
+    if command.parent is not None:
+        parent = state.tasks.get(serial_of(command.parent.task_id))
+        each += _CHILD_US + (0 if parent is None else len(parent.labels) * _LABEL_US)
     looks = _LOOKS_US if command.refuse_infeasible else 0
     options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
     known = len(command.tasks) * each + options + looks + len(command.acks) * _ACK_US
@@ -215,35 +203,20 @@ def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> No
 
 
 def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
-    """Create the tasks whose idempotency keys are new. Each takes a revision, which is also its
-    id."""
-    digests = _admit(ctx, tables, command) if ctx.level else {}  # level 0 accepts everything
-    if isinstance(digests, Rejected):
-        return digests
-    submitted, parent = [], command.parent
-    gang = len(command.tasks) if command.gang else 0
-    needs = in_gang(command.tasks[0].needs, ctx.revision + 1, gang) if gang else None
-    replaced = replaced_by_each(len(command.tasks))
-    queue: Queue | None = None
-    traces, inherited = command.traces, trace_of_parent(tables, parent)
-    for spec in command.tasks:
-        if queue is None or spec.queue != queue.name[1]:  # mostly, all go to one queue
-            queue = queue_for_edit(tables, ctx.name(spec.queue))
-        known = queue.known_keys.get(spec.idempotency_key) if spec.idempotency_key else None
-        if known is not None:
-            submitted.append((task_id_of(known), known, True))
-            continue
-        digest = digests.get((spec.queue, spec.idempotency_key), 0) if digests else 0
-        link = None if parent is None else link_to(tables, parent, is_workflow=False)
-        own = needs or spec.needs
-        if tables.scheduling.versions.exist:
-            run = version_of_parent(tables, parent)
-            own = pinned_needs(tables, queue.name, spec.type, own, run, command.version)
-            needs = needs and own  # a gang has one version
-        trace = (traces[len(submitted) % len(traces)] or inherited) if traces else inherited
-        serial = create_task(ctx, tables, queue, spec, own, digest, replaced, None, link, trace)
-        submitted.append((task_id_of(serial), serial, False))
-    return Submitted(tuple(submitted))
+    """Admit the tasks of a request."""
+    origin = None if command.parent is None else origin_of_child(ctx, tables, command.parent)
+    if isinstance(origin, Rejected):
+        return origin
+    return admit(
+        ctx,
+        tables,
+        command.tasks,
+        origin,
+        gang=command.gang,
+        refuse_infeasible=command.refuse_infeasible,
+        version=command.version,
+        traces=command.traces,
+    )
 
 
 def _submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
@@ -281,36 +254,6 @@ def _submit_with_blobs(
         for spec in command.tasks:
             use_up(ctx, tables.blobs, spec.payload)
     return reply
-
-
-def _admit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Digests:
-    """Return why a submit is refused, or the digests of its new tasks that have a key."""
-    specs, refuse_infeasible = command.tasks, command.refuse_infeasible
-    checked = check_parent(ctx, tables, command.parent) or check_submit(
-        ctx, tables, specs, refuse_infeasible
-    )
-    if isinstance(checked, Rejected):
-        return checked
-    refused = check_gang(ctx, tables, specs, refuse_infeasible) if command.gang else None
-    if refused is None and (command.version or tables.scheduling.versions.exist):
-        refused = _admit_versions(ctx, tables, command)
-    return checked if refused is None else refused
-
-
-def _admit_versions(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | None:
-    """Return why the tasks of a submit cannot get versions, or None. In that case, record that the
-    submitter's version handles them."""
-    queues = tuple(dict.fromkeys([spec.queue for spec in command.tasks]))
-    for queue in queues:
-        refused = check_pins(ctx, tables.queues.get(ctx.name(queue)))
-        if refused is not None:
-            return refused
-    if not command.version:
-        return None
-    types = tuple(dict.fromkeys([spec.type for spec in command.tasks]))
-    declared = AppVersion(command.version, queues, types)
-    found = tables.scheduling.versions.declare(ctx, declared, Verb.SUBMIT)
-    return found if isinstance(found, Rejected) else None
 
 
 def _continues(state: State, namespace: str, command: SubmitTasks) -> bool:
@@ -417,11 +360,11 @@ def _retry(ctx: Context, tables: TaskTables, command: RetryTask) -> Rejected | T
         return task_not_finished(task)
     if task.state not in {DEAD, CANCELLED}:
         return task_finished(task)
-    refused = (tables.mail.hooks if task.flow is None else tables.flows).check_retry(task)
+    refused = check_readmission(tables, task, ctx.level)
     if refused is not None:
         return refused
     task = tables.tasks.edit(task.serial)
-    revive(ctx, tables, tables.queues.edit(task.queue), task)
+    readmit(ctx, tables, task)
     return _changed(task)
 
 

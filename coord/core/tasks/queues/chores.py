@@ -12,12 +12,12 @@ from coord.core.scheduling.limits import keys
 from coord.core.scheduling.limits.limits import Rekeying
 from coord.core.scheduling.policies import Order, in_force, speeds_of
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
+from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.records import Queue, Reorder
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CLAIMED, READY
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import revive
 
 _REORDER_ROWS_PER_STEP: Final = 16  # skipping this many unaffected tasks counts as one step
 _REKEY_ROWS_PER_STEP: Final = 64
@@ -50,11 +50,10 @@ def _go_on_with_redrives(ctx: Context, tables: TaskTables, max_tasks: int) -> in
 
 
 def may_revive(ctx: Context, tables: TaskTables, serial: int) -> bool:
-    """Return whether a dead task can return to its queue: its workflow, if it has one, must still
-    wait for it, and a mailbox agent must not repeat its effects."""
+    """Return whether a dead task can return to its queue, and count the work of the check."""
     task = tables.tasks[serial]
     tables.mail.hooks.count_check(ctx, task)
-    return (tables.mail.hooks if task.flow is None else tables.flows).check_retry(task) is None
+    return check_readmission(tables, task, ctx.level) is None
 
 
 def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int) -> int:
@@ -74,7 +73,7 @@ def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int
             rest.next_serial = serial
             return max_tasks
         if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(ctx, tables, serial):
-            revive(ctx, tables, queue, tables.tasks.edit(serial))
+            readmit(ctx, tables, tables.tasks.edit(serial))
     if len(serials) < max_tasks or serials[-1] == rest.last_serial:
         tables.redrives.remove(name)
     else:

@@ -56,9 +56,14 @@ class _Wanted:
 
 
 def check_submit(
-    ctx: Context, tables: TaskTables, specs: list[TaskSpec], refuse_infeasible: bool
+    ctx: Context,
+    tables: TaskTables,
+    specs: list[TaskSpec],
+    given: list[TaskSpec],
+    refuse_infeasible: bool,
 ) -> Rejected | Digests:
-    """Return why a submit is refused, or the digests of its new tasks that have a key."""
+    """Return why a submit is refused, or the digests of its new tasks that have a key. Those
+    cover the specs as the submitter has `given` them."""
     feasibility = Feasibility(ctx, tables.scheduling) if refuse_infeasible else None
     if len(specs) == 1 and not specs[0].idempotency_key:
         return _check_one(ctx, tables, specs[0], feasibility) or {}
@@ -71,7 +76,7 @@ def check_submit(
             queue = tables.queues.get(ctx.name(spec.queue))
             need = wanted[spec.queue] = _Wanted(queue, counts_bytes=counts)
         if spec.idempotency_key:
-            known = _look_up(ctx, tables, need.queue, fresh, spec, position)
+            known = _look_up(ctx, tables, need.queue, fresh, given[position], position)
             if isinstance(known, Rejected):
                 return known
             if known:
@@ -232,11 +237,10 @@ def check_pins(ctx: Context, queue: Queue | None) -> Rejected | None:
     return limit_exceeded("kinds_of_unfinished_tasks_with_versions_in_one_queue", limit)
 
 
-def check_task_of_flow(
+def check_bounds(
     ctx: Context, tables: TaskTables, name: Name, kind: str, needs: Needs | None
 ) -> Rejected | None:
-    """Return why a workflow cannot create a task, or None. Quotas apply only when a workflow
-    starts."""
+    """Return why a task that is exempt from quotas cannot be created, or None."""
     queue = tables.queues.get(name)
     if queue is None:
         refused = check_new_queues(ctx, tables, 1)

@@ -12,23 +12,21 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.schedules.records import DUE_LABEL, SCHEDULE_LABEL, SCHEDULES_LEVEL
+from coord.core.schedules.records import SCHEDULES_LEVEL
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks.creation import create_task, queue_for_edit
 from coord.core.tasks.flows import CommittedItem
-from coord.core.tasks.queues.quota import check_task_of_flow
+from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
+from coord.core.tasks.lifecycle.admitting import admit_checked, check_admission
+from coord.core.tasks.lifecycle.origins import Kind, Origin
 from coord.core.tasks.records import FlowPlace
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.versioning import pinned_needs
+from coord.core.workflows.lifecycle.origins import WORKFLOW_LABEL, origin_of_nodes
 from coord.core.workflows.state.records import FlowNode, Workflow
 from coord.core.workflows.state.tables import FlowTables, around, set_version, version_of
 
 _OF_SCHEDULE: Final = frozenset({SCHEDULE_LABEL, DUE_LABEL})
-_WORKFLOW_LABEL: Final = "workflow"
-"""The label with the id of its workflow that a task has if it names limits. With a colon and the
-name of a definition behind it, it has the id of the outermost workflow with that definition. So a
-limit can hold for each workflow by itself, or for each together with all workflows in it."""
 
 
 def refuse_task(
@@ -36,14 +34,8 @@ def refuse_task(
 ) -> Rejected | None:
     """Return why a task cannot be made now, or None."""
     queue = (workflow.name[0], spec.queue)
-    return check_task_of_flow(ctx, tables.tasks, queue, spec.type, _with_tenant(workflow, needs))
-
-
-def _with_tenant(workflow: Workflow, needs: Needs | None) -> Needs | None:
-    """Give a task the fairness key of its workflow, unless it has its own."""
-    if not workflow.fairness_key or (needs is not None and needs.fairness_key):
-        return needs
-    return (needs or Needs())._replace(fairness_key=workflow.fairness_key)
+    origin = Origin(Kind.NODE, tenant=workflow.fairness_key)
+    return check_admission(ctx, tables.tasks, queue, spec.type, needs, origin)
 
 
 def make_task(
@@ -72,15 +64,14 @@ def make_task(
         spec = _with_due_time(tables, workflow, spec)
     if tables.tasks.scheduling.versions.exist:
         needs = _needs_with_version(tables, workflow, spec, needs)
-    queue = queue_for_edit(tables.tasks, (workflow.name[0], spec.queue))
-    flow = FlowPlace(workflow.serial, place, unit)
-    create_task(ctx, tables.tasks, queue, spec, _with_tenant(workflow, needs), 0, 1, flow)
+    origin = origin_of_nodes(ctx, tables, workflow, FlowPlace(workflow.serial, place, unit))
+    admit_checked(ctx, tables.tasks, (workflow.name[0], spec.queue), spec, needs, origin)
 
 
 def _labels_of(tables: FlowTables, workflow: Workflow) -> dict[str, str]:
-    labels = {_WORKFLOW_LABEL: workflow.name[1]}
+    labels = {WORKFLOW_LABEL: workflow.name[1]}
     for one in around(tables, workflow):
-        labels[f"{_WORKFLOW_LABEL}:{tables.stored(one).definition.name}"] = one.name[1]
+        labels[f"{WORKFLOW_LABEL}:{tables.stored(one).definition.name}"] = one.name[1]
     return labels
 
 

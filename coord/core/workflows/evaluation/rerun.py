@@ -12,9 +12,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import COMPLETED
-from coord.core.tasks.transitions import revive
 from coord.core.workflows import legacy
 from coord.core.workflows.data.results import rows_between
 from coord.core.workflows.definitions.graph import NO_NODE, SUCCESS
@@ -22,6 +22,7 @@ from coord.core.workflows.definitions.model import Child
 from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
 from coord.core.workflows.lifecycle.extending import end_extension
 from coord.core.workflows.lifecycle.keys import is_in_line, is_queued, join_line
+from coord.core.workflows.lifecycle.origins import join_schedule
 from coord.core.workflows.lifecycle.transitions import (
     FAILURES,
     ITSELF,
@@ -124,6 +125,7 @@ def reopen(
     places = places_to_reopen(tables, workflow, rows)
     rejoins = workflow.turn is not None and not is_in_line(workflow)
     _run_again(ctx, tables, workflow)
+    join_schedule(ctx, tables, workflow)
     note(ctx, tables, workflow, EventKind.REDRIVEN, actor=by.actor, detail=reason)
     for place in places:
         _reset(ctx, tables, workflow, place)
@@ -317,7 +319,7 @@ def kept_child(tables: FlowTables, serial: int) -> Workflow | None:
 def put_back(ctx: Context, tables: FlowTables, task: Task) -> None:
     """Return a task that its node counts in `asks` to its queue, with its id and its journal."""
     tasks = tables.tasks
-    revive(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(task.serial))
+    readmit(ctx, tasks, tasks.tasks.edit(task.serial))
 
 
 def reopen_child(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> int:

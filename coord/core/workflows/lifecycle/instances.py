@@ -14,7 +14,7 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.extensions import ID_REUSED, WORKFLOW_COUNT
-from coord.core.tasks.transitions import forget
+from coord.core.tasks.lifecycle.ending import forget
 from coord.core.workflows.data.reading import end_waits_of, is_awaited
 from coord.core.workflows.definitions.model import digests_of
 from coord.core.workflows.lifecycle.extending import DEFAULT_RETENTION_MS

@@ -202,8 +202,8 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
 
 def wake_schedule(tables: FlowTables, workflow: Workflow) -> None:
     """Wake the schedule that waits for a finished workflow, once its handlers have finished too."""
-    if workflow.serial in tables.tasks.end_watchers and not has_pending_handlers(workflow):
-        tables.tasks.end_watchers.pop(workflow.serial)()
+    if workflow.serial in tables.tasks.schedules.awaited and not has_pending_handlers(workflow):
+        tables.tasks.schedules.run_ended(workflow.serial)
 
 
 def arm(ctx: Context, workflow: Workflow) -> None:

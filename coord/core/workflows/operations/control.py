@@ -22,8 +22,8 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.domain import CommandSpec, always, under_way
 from coord.core.state import State
 from coord.core.tasks.flows import MAP_ITEM_US, CommittedItem
+from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.states import DEAD
-from coord.core.tasks.transitions import revive
 from coord.core.workflows import legacy
 from coord.core.workflows.definitions.model import Approval
 from coord.core.workflows.definitions.validation import check_facts, check_items, check_signal
@@ -347,7 +347,7 @@ def _retry(
     for unit, serial in enumerate([node.task] if node.tasks is None else node.tasks):
         task = None if node.is_to_redo(unit) else tasks.tasks.get(serial)
         if task is not None and task.state is DEAD and node.asks and left:
-            revive(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(serial))
+            readmit(ctx, tasks, tasks.tasks.edit(serial))
             left -= 1
     if left == _REVIVED_AT_ONCE:
         return node_not_open(workflow, name, node.state.name, "tasks")

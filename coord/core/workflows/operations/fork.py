@@ -56,6 +56,12 @@ from coord.core.workflows.lifecycle.keys import (
     keys_for,
     line_name,
 )
+from coord.core.workflows.lifecycle.origins import (
+    check_overlap,
+    join_schedule,
+    origin_of_nodes,
+    with_inherited,
+)
 from coord.core.workflows.lifecycle.transitions import FAILURES
 from coord.core.workflows.operations.approvals import gates_of, requesters_of
 from coord.core.workflows.operations.common import (
@@ -196,6 +202,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     board = tables.tasks.boards.of_workflow(ctx.namespace, source.serial)
     refused = (
         _check_request(tables, source, wanted, command)
+        or check_overlap(tables, source, ctx.level)
         or check_workflow_room(ctx, tables)
         or check_tasks(ctx, tables, wanted)
         or (None if board is None else check_room(ctx, tables.tasks, 0, board.size))
@@ -222,6 +229,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     start = _start(ctx, tables, source, command)
     start.keys, start.version = keys, version
     fork = create_workflow(ctx, tables, wanted, start)
+    join_schedule(ctx, tables, fork)
     _note_source(ctx, tables, source, fork, command, later)
     for name, one in inherited.items():
         _put_node(ctx, tables, fork, graph.places[name], one)
@@ -428,7 +436,10 @@ def _start(ctx: Context, tables: FlowTables, source: Workflow, command: ForkWork
         wanted = f"w{ctx.revision + 1}"
     name = ctx.name(command.new_id) if command.new_id else free_name(tables, ctx.namespace, wanted)
     start = Start(name, source.input, user_of(ctx))
-    start.attributes, start.retention_ms = source.attributes, source.retention_ms
+    start.attributes = with_inherited(
+        ctx, tables, source.attributes, origin_of_nodes(ctx, tables, source)
+    )
+    start.retention_ms = source.retention_ms
     start.retention_given = source.retention_given
     start.parts, start.limits, start.trace = source.parts, source.limits, command.trace
     has_changes = command.input is not None or bool(command.definition)

@@ -30,6 +30,7 @@ from coord.core.workflows.evaluation.rerun import (
     places_to_reopen,
     reopen,
 )
+from coord.core.workflows.lifecycle.origins import check_overlap
 from coord.core.workflows.lifecycle.transitions import By, has_pending_handlers
 from coord.core.workflows.operations.common import (
     JOBS_LOOKED_AT,
@@ -132,7 +133,7 @@ def _redrive(
         return WorkflowRedriven(survey.count, ctx.revision)
     if not has_failed(tables, found):
         return WorkflowRedriven(0, ctx.revision)
-    plan = plan_resume(tables, found)
+    plan = plan_resume(tables, found, ctx.level)
     if isinstance(plan, Rejected):
         return plan
     _resume(ctx, tables, plan[0], command.reason)
@@ -237,7 +238,7 @@ def retry_ended(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, reason: str
 ) -> Rejected | NodeChanged:
     """Resume a workflow that is not running, if that runs this node again."""
-    plan = plan_resume(tables, workflow, place)
+    plan = plan_resume(tables, workflow, ctx.level, place)
     if isinstance(plan, Rejected):
         return plan
     node = tables.nodes.get((workflow.serial, place)) or FlowNode()
@@ -287,7 +288,7 @@ def _outermost_stopped(tables: FlowTables, workflow: Workflow) -> Workflow:
 
 
 def plan_resume(
-    tables: FlowTables, workflow: Workflow, place: int = NO_NODE
+    tables: FlowTables, workflow: Workflow, level: int, place: int = NO_NODE
 ) -> Rejected | tuple[Workflow, Survey]:
     """Return the workflow to resume so that this one runs again, and what that would do. `place`
     is the node that the caller wants to run again, if there is one."""
@@ -303,7 +304,7 @@ def plan_resume(
     left = list(islice(tables.left_jobs(), JOBS_LOOKED_AT))
     if len(left) == JOBS_LOOKED_AT or any(job.workflow in survey.reopened for job in left):
         return workflow_busy(root, "")
-    return root, survey
+    return check_overlap(tables, root, level) or (root, survey)
 
 
 def _check_state(tables: FlowTables, workflow: Workflow) -> _Found | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb
@@ -25,13 +25,13 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
-from coord.core.tasks.creation import check_parent, link_to, trace_of_parent
 from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
+from coord.core.tasks.lifecycle.inheriting import origin_of_child
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.versioning import version_of_parent
 from coord.core.workflows import legacy
 from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.errors import workflow_conflict
@@ -43,6 +43,7 @@ from coord.core.workflows.lifecycle.instances import (
     free_name,
 )
 from coord.core.workflows.lifecycle.keys import keys_for
+from coord.core.workflows.lifecycle.origins import with_inherited
 from coord.core.workflows.operations.common import (
     SERVICE,
     STEP_US,
@@ -131,13 +132,14 @@ def _settle(ctx: Context, tables: FlowTables, command: StartWorkflow) -> None:
 def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected | WorkflowStarted:
     """Start a workflow, unless its id is known. The same start again returns that one: only the
     name of the definition counts, and the first digest stays."""
-    refused = check_parent(ctx, tables.tasks, command.parent)
-    if refused is not None:
-        return refused
+    parent = command.parent
+    origin = Origin(Kind.SUBMIT) if parent is None else origin_of_child(ctx, tables.tasks, parent)
+    if isinstance(origin, Rejected):
+        return origin
     stored = definition_here(ctx, tables, command.definition)
     known = holder_of_id(tables, ctx.namespace, command.id) if command.id else None
     if known is not None:
-        repeated = _known(tables, known, stored, command)
+        repeated = _known(ctx, tables, known, stored, command)
         if not isinstance(repeated, Rejected):
             use_up(ctx, tables.tasks.blobs, command.input)
         return repeated
@@ -151,29 +153,32 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     keys = keys_for(ctx, tables, stored, command.input, caller)
     if isinstance(keys, Rejected):
         return keys
-    version = _version_of_start(ctx, tables, command)
+    version = _version_of_start(ctx, tables, command, origin.version)
     if isinstance(version, Rejected):
         return version
     wanted = f"w{ctx.revision + 1}"
     name = ctx.name(command.id) if command.id else free_name(tables, ctx.namespace, wanted)
     start = Start(name, command.input, user_of(ctx))
-    start.keys = keys
-    start.attributes = command.attributes
+    start.keys = keys._replace(fairness_key=keys.fairness_key or origin.tenant)
+    start.attributes = with_inherited(ctx, tables, command.attributes, origin)
     start.version = version
-    start.trace = command.trace or trace_of_parent(tables.tasks, command.parent)
+    start.trace = command.trace or origin.trace
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     start.retention_given = command.retention_ms > 0 and ctx.level >= EXTENSIONS_LEVEL
     workflow = create_workflow(ctx, tables, stored, start)
     take_upload(ctx, tables.tasks.blobs, command.input, workflow.serial, INPUT)
-    if command.parent is not None:
+    if origin.link is not None:
         workflow.kept = True
-        link = link_to(tables.tasks, command.parent, is_workflow=True)
-        tables.tasks.family.add(workflow.serial, link)
+        tables.tasks.family.add(workflow.serial, replace(origin.link, is_workflow=True))
     return WorkflowStarted(name[1], False, workflow.serial)
 
 
 def _known(
-    tables: FlowTables, known: Workflow, stored: Stored | Rejected, command: StartWorkflow
+    ctx: Context,
+    tables: FlowTables,
+    known: Workflow,
+    stored: Stored | Rejected,
+    command: StartWorkflow,
 ) -> Rejected | WorkflowStarted:
     """Return the workflow that an id belongs to, or say what differs from what was asked for."""
     name = tables.stored(known).definition.name
@@ -184,7 +189,9 @@ def _known(
         return workflow_conflict(known, "definition")
     if not same_content(known.input, command.input):
         return workflow_conflict(known, "input")
-    if known.attributes != command.attributes:
+    has_inherited = ctx.level >= LIFECYCLE_LEVEL and known.serial in tables.tasks.family.links
+    compared = [one for one in known.attributes if not has_inherited or one in command.attributes]
+    if tuple(compared) != command.attributes:
         return workflow_conflict(known, "attributes")
     return WorkflowStarted(known.name[1], True, known.serial)
 
@@ -200,10 +207,11 @@ def check_tasks(ctx: Context, tables: FlowTables, stored: Stored) -> Rejected | 
     return check_room(ctx, tables.tasks, 1, len(stored.source))
 
 
-def _version_of_start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected | str:
+def _version_of_start(
+    ctx: Context, tables: FlowTables, command: StartWorkflow, run: str
+) -> Rejected | str:
     """Return the version of a new workflow; "" if its first task decides."""
     versions = tables.tasks.scheduling.versions
-    run = version_of_parent(tables.tasks, command.parent)
     if command.version is None:
         return run
     own = versions.declare(ctx, command.version, Verb.SUBMIT)

@@ -149,10 +149,12 @@ def _advice(state: State, workflow: Workflow) -> str:
         return ""
     if state.level < RESUME_LEVEL:
         return f"Resuming it needs feature level {RESUME_LEVEL}"
-    plan = plan_resume(tables, workflow)
+    plan = plan_resume(tables, workflow, state.level)
     if not isinstance(plan, Rejected):
         return f"Resume it with {command('redrive', plan[0].name[1])}"
     values = dict(plan.metadata)
+    if "run_id" in values:
+        return f"It can be resumed once run {values['run_id']} of its schedule has finished"
     return not_resumable_text(values).replace("w", "W", 1) if "obstacle" in values else ""
 
 

@@ -120,7 +120,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "idempotency-key-not-kept",
-        "coord/core/tasks/creation.py",
+        "coord/core/tasks/lifecycle/creation.py",
         "queue.known_keys.put(spec.idempotency_key, serial)",
         "pass",
         _SCENARIOS,

@@ -20,7 +20,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "strategy-cancels-while-the-key-has-room",
-        "coord/core/tasks/creation.py",
+        "coord/core/tasks/lifecycle/creation.py",
         "keyed.count(key) >= needs.concurrency_limit",
         "keyed.count(key) > 0",
         _SCENARIOS,

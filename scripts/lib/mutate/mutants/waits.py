@@ -62,7 +62,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "wait-counts-as-an-attempt",
-        "coord/core/tasks/attempts/suspension.py",
+        "coord/core/tasks/lifecycle/waking.py",
         "    task.attempt -= 1  # the next holder continues this attempt\n",
         "",
         _SCENARIOS,

@@ -8,27 +8,28 @@ keys, see `coord.core.tasks.queues.turns`."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.base.refusal import Rejected
 from coord.core.base.request import labels_of
-from coord.core.cache.hits import look_up
+from coord.core.cache.hits import look_up, offer
 from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.causes import Cause, note_cause
-from coord.core.tasks.family import Link, Parent
+from coord.core.tasks.lifecycle.ending import cancel, enter_finished
+from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, SINGLE_FLIGHT, Kind, Origin, applies
 from coord.core.tasks.queues.quota import drop_surplus, enter_namespace
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.queues.turns import join_line
-from coord.core.tasks.records import FlowPlace, Hints, Task, serial_of
+from coord.core.tasks.queues.turns import is_ordered, join_line
+from coord.core.tasks.records import Hints, Task
 from coord.core.tasks.spec import StoredOptions, TaskSpec, sets_stored_options, stored_options
 from coord.core.tasks.states import CANCELLED, READY
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import cancel, enter_finished, wait_or_ready
+from coord.core.tasks.transitions import wait_or_ready
 
 MAX_REPLACED: Final = 500  # by the tasks of one request together, or one by each
 _CANCEL_NEWEST: Final = int(Strategy.CANCEL_NEWEST)
@@ -58,9 +59,8 @@ def create_task(
     needs: Needs | None,
     digest: int,
     replaced: int,
-    flow: FlowPlace | None = None,
-    link: Link | None = None,
-    trace: str = "",
+    origin: Origin | None,
+    trace: str,
 ) -> int:
     """Create a task and return its serial, which is the next revision. With the strategy `REPLACE`,
     it cancels at most `replaced` waiting tasks."""
@@ -84,10 +84,12 @@ def create_task(
         now_ms,
         now_ms + options.total_timeout_ms if options.total_timeout_ms else 0,
     )
-    task.spec_digest, task.flow, task.trace = digest, flow, trace
-    if link is not None:
-        task.kept = True
-        tables.family.add(serial, link)
+    task.spec_digest, task.trace = digest, trace
+    if origin is not None:
+        task.flow = origin.flow
+        if origin.link is not None:
+            task.kept = True
+            tables.family.add(serial, replace(origin.link))
     if needs is not None:
         task.needs = tables.share_needs(needs)
         tables.scheduling.versions.count(queue.name[0], version_in(needs), tasks=1)
@@ -100,15 +102,33 @@ def create_task(
     if spec.idempotency_key:
         queue.known_keys.put(spec.idempotency_key, serial)
     ready_at_ms = now_ms + options.delay_ms
-    if options.cache_ms and look_up(ctx, tables, queue, task, hedged=is_hedged(tables, task)):
+    is_copy = origin is not None and origin.kind is Kind.HEDGE and ctx.level >= LIFECYCLE_LEVEL
+    if is_copy and not is_ordered(task) and (winner := winner_over(tables, task)):
+        note_cause(ctx, task, Cause.HEDGE_LOST, winner)
+        enter_finished(ctx, tables, queue, task, CANCELLED)
+        return serial
+    if options.cache_ms and _try_cache(ctx, tables, queue, task, origin):
         return serial
     if needs is not None and needs.concurrency_strategy:
         _enter_by_strategy(ctx, tables, queue, task, needs, ready_at_ms, replaced)
+        if task.cache_key and ctx.level >= LIFECYCLE_LEVEL:
+            offer(ctx, tables, serial)
     else:
         wait_or_ready(ctx, tables, queue, task, ready_at_ms)
     if ctx.level:
         drop_surplus(ctx, tables, queue)
     return serial
+
+
+def _try_cache(
+    ctx: Context, tables: TaskTables, queue: Queue, task: Task, origin: Origin | None
+) -> bool:
+    """Return whether the cache has completed a new task. One with a strategy only becomes a
+    candidate, because the strategy comes first."""
+    has_strategy = task.needs is not None and task.needs.concurrency_strategy != 0
+    later = has_strategy and ctx.level >= LIFECYCLE_LEVEL
+    hedged = not applies(SINGLE_FLIGHT, origin) or is_hedged(tables, task)
+    return look_up(ctx, tables, queue, task, hedged=hedged, later=later)
 
 
 def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> StoredOptions:
@@ -160,37 +180,3 @@ def _enter_by_strategy(
         old = tables.tasks.edit(serial)
         note_cause(ctx, old, Cause.MADE_WAY, task.serial)
         cancel(ctx, tables, queue, old)
-
-
-def check_parent(ctx: Context, tables: TaskTables, parent: Parent | None) -> Rejected | None:
-    """Return the refusal for a caller that does not hold the task that it names as the parent."""
-    if parent is None:
-        return None
-    held = held_under(ctx, tables, parent.task_id, parent.fencing_token)
-    return held.rejected if isinstance(held, ItemOutcome) else None
-
-
-def link_to(tables: TaskTables, parent: Parent, *, is_workflow: bool) -> Link:
-    """Return the link of a new child to a parent that was checked."""
-    serial = serial_of(parent.task_id)
-    hedged = parent.hedged or is_hedged(tables, tables.tasks[serial])
-    return Link(serial, is_workflow, parent.called, hedged)
-
-
-def trace_of(tables: TaskTables, task: Task) -> str:
-    """Return the trace context of a task, or of its workflow."""
-    return task.trace if task.flow is None else tables.flows.trace_of(task)
-
-
-def trace_of_parent(tables: TaskTables, parent: Parent | None) -> str:
-    """Return the context that a child inherits if the worker of its parent does not trace."""
-    return "" if parent is None else trace_of(tables, tables.tasks[serial_of(parent.task_id)])
-
-
-def is_hedged(tables: TaskTables, task: Task) -> bool:
-    """Return whether a second copy of a task may run. The copy has a journal of its own."""
-    links = tables.family.links
-    if not len(links):
-        return False
-    link = links.get(task.serial if task.flow is None else tables.flows.outermost(task))
-    return link is not None and link.hedged

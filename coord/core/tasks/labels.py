@@ -1,0 +1,16 @@
+"""The labels with which the cluster identifies a run."""
+
+from __future__ import annotations
+
+from typing import Final
+
+SCHEDULE_LABEL: Final = "coord/schedule"
+DUE_LABEL: Final = "coord/due_unix_ms"
+"""The labels of a scheduled task, or the attributes of a scheduled workflow and the labels of its
+nodes."""
+
+MAILBOX_LABEL: Final = "mailbox"
+FORK_LABEL: Final = "forked_from"
+
+IDENTITY_LABELS: Final = frozenset({SCHEDULE_LABEL, DUE_LABEL, MAILBOX_LABEL, FORK_LABEL})
+"""Children do not inherit these, because a child is not that agent, fork or scheduled run."""

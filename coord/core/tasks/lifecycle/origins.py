@@ -1,0 +1,82 @@
+"""Where a task comes from, and the rules from which each origin is exempt."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Enum
+from typing import Final, NamedTuple
+
+from coord.core.base.request import Labels
+from coord.core.tasks.family import Link
+from coord.core.tasks.records import FlowPlace
+
+LIFECYCLE_LEVEL: Final = 9
+
+
+class Kind(Enum):
+    SUBMIT = "submit"  # also for a subscriber's message
+    CHILD = "child"
+    HEDGE = "hedge"  # either copy, and their descendants
+    NODE = "node"
+    SCHEDULE = "schedule"
+    AGENT = "agent"
+    FORK = "fork"
+    RETRY = "retry"  # also a redrive
+    RESTART = "restart"
+
+
+QUOTA: Final = "quota"  # its queue and namespace must have capacity
+OVERLAP: Final = "overlap"  # a scheduled run does not start alongside another
+SUPERSEDE: Final = "supersede"  # the strategy of its key may cancel it, or older tasks
+CACHE: Final = "cache"  # it may complete with a cached result
+SINGLE_FLIGHT: Final = "single flight"  # it waits for an equal task that will fill the cache
+
+_COUNTED: Final = "it is already counted"
+_STARTED: Final = "a cached result would hide the work that it has done"
+_UNSCHEDULED: Final = "it is not the run of a schedule, whatever its labels say"
+
+EXEMPTIONS: Final[Mapping[Kind, Mapping[str, str]]] = {
+    Kind.SUBMIT: {OVERLAP: _UNSCHEDULED},
+    Kind.CHILD: {OVERLAP: _UNSCHEDULED},
+    Kind.HEDGE: {OVERLAP: _UNSCHEDULED, SINGLE_FLIGHT: "the copy is meant to overtake the first"},
+    Kind.NODE: {
+        QUOTA: "its workflow was admitted, and must be able to finish",
+        OVERLAP: "its workflow is the run",
+    },
+    Kind.SCHEDULE: {OVERLAP: "the schedule has applied its policy, or an operator has forced it"},
+    Kind.AGENT: {OVERLAP: _UNSCHEDULED},
+    Kind.FORK: {CACHE: "its purpose is to run again"},
+    Kind.RETRY: {
+        QUOTA: _COUNTED,
+        SUPERSEDE: "old work must not cancel newer work, so it waits for the key",
+        CACHE: _STARTED,
+    },
+    Kind.RESTART: {
+        QUOTA: _COUNTED,
+        OVERLAP: "the same run continues",
+        SUPERSEDE: "the same run continues",
+        CACHE: _STARTED,
+    },
+}
+"""The reason for each exemption. Every other rule applies to every origin.
+
+Rights are checked for the request or declaration that causes a task, and not again for the nodes of
+a workflow or the limits of a retried task. Limits and budgets apply when a worker claims the task,
+so a cache hit uses none."""
+
+
+class Origin(NamedTuple):
+    """The source of new tasks, and what they inherit unless they set it themselves."""
+
+    kind: Kind
+    labels: Labels = ()
+    tenant: str = ""
+    version: str = ""
+    trace: str = ""
+    link: Link | None = None  # each child gets a copy
+    flow: FlowPlace | None = None
+
+
+def applies(rule: str, origin: Origin | None) -> bool:
+    """Return whether a rule applies to an origin. None is a plain submit."""
+    return rule not in EXEMPTIONS[Kind.SUBMIT if origin is None else origin.kind]

@@ -1,0 +1,60 @@
+"""The rules of `coord.core.tasks.lifecycle` for whole workflows, whose attributes act as labels."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected
+from coord.core.tasks.lifecycle.inheriting import inheritable, missing_labels
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
+from coord.core.tasks.overlap import ScheduledRun, scheduled_run
+from coord.core.tasks.records import FlowPlace
+from coord.core.workflows.state.records import Facts, Workflow
+from coord.core.workflows.state.tables import FlowTables
+
+WORKFLOW_LABEL: Final = "workflow"
+"""The label with the id of its workflow that a task has if it names limits. With a colon and the
+name of a definition behind it, it has the id of the outermost workflow with that definition. So a
+limit can hold for each workflow by itself, or for each together with all workflows in it."""
+
+
+def origin_of_nodes(
+    ctx: Context, tables: FlowTables, workflow: Workflow, flow: FlowPlace | None = None
+) -> Origin:
+    """Return what the tasks of a workflow inherit from it and from the workflows around it."""
+    labels: dict[str, str] = {}
+    one = workflow if ctx.level >= LIFECYCLE_LEVEL else None
+    while one is not None:
+        for name, value in one.attributes:
+            labels.setdefault(name, str(value).lower() if isinstance(value, bool) else str(value))
+        one = tables.workflows.get(one.parent[0])
+    passed = inheritable(tables.tasks, workflow.name[0], labels) if labels else ()
+    return Origin(Kind.NODE, passed, workflow.fairness_key, flow=flow)
+
+
+def with_inherited(ctx: Context, tables: FlowTables, attributes: Facts, origin: Origin) -> Facts:
+    """Return a new workflow's attributes, with the labels of its origin that it does not set."""
+    own = dict(attributes)
+    missing = missing_labels(tables.tasks, ctx.namespace, origin.labels, [*own, WORKFLOW_LABEL])
+    return tuple(sorted({**own, **missing}.items())) if missing else attributes
+
+
+def check_overlap(tables: FlowTables, workflow: Workflow, level: int) -> Rejected | None:
+    """Refuse to resume or fork a scheduled workflow while a run of its schedule is open."""
+    run = _scheduled(tables, workflow, level)
+    return None if run is None else tables.tasks.schedules.check(run)
+
+
+def join_schedule(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
+    """Make a resumed or forked workflow the open run of its schedule, if it has one."""
+    run = _scheduled(tables, workflow, ctx.level)
+    if run is not None:
+        tables.tasks.schedules.adopt(run)
+
+
+def _scheduled(tables: FlowTables, workflow: Workflow, level: int) -> ScheduledRun | None:
+    if level < LIFECYCLE_LEVEL or not workflow.attributes:
+        return None
+    target = (workflow.name[0], tables.stored(workflow).definition.name)
+    return scheduled_run(target, dict(workflow.attributes), workflow.serial, workflow.name[1])
