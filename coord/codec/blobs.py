@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.codec.compressed import Compressible
 from coord.codec.row import Kind, row_of
-from coord.core.blobs.commands import BlobDeleted, BlobWritten, DeleteBlob, WriteBlob
+from coord.core.attachments.commands import BlobDeleted, BlobWritten, DeleteBlob, WriteBlob
 from coord.core.blobs.store import BLOBS_LEVEL
 
 

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.core.attachments.commands import BLOBS
 from coord.core.auth.domain import AUTH
 from coord.core.backups.commands import BACKUPS
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Command
-from coord.core.blobs.commands import BLOBS
 from coord.core.boards.commands import BOARDS
 from coord.core.bulk.commands import BULK
 from coord.core.cache.domain import CACHE

@@ -18,12 +18,12 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import session_not_found
 from coord.core.batch import Applied, Batch, Command, Reply, Request
 from coord.core.cluster.hold import store_held_time
-from coord.core.cluster.restore import continue_restore
 from coord.core.digest import Digester, digest
 from coord.core.domain import CommandSpec, Domain
 from coord.core.domains import DOMAINS, REGISTRY
 from coord.core.legacy import before_level_2
 from coord.core.registry import Bound, Registry
+from coord.core.restore import continue_restore
 from coord.core.sessions.dedupe import find_reply, keep_reply
 from coord.core.sessions.liveness import touch
 from coord.core.snapshot import GivenNamedRow, StateView, restore

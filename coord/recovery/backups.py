@@ -11,7 +11,7 @@ from coord.backup.locations import Location, open_backup
 from coord.backup.manifest import BackupInfo, Manifest
 from coord.backup.verify import check_level, checked_values
 from coord.core.base.values import Ref
-from coord.core.cluster.restore import RESTORE_LEVEL
+from coord.core.restore import RESTORE_LEVEL
 from coord.recovery.restore import restore
 from coord.recovery.seed import Target
 from coord.wal import FileSystem

@@ -2,7 +2,7 @@
 
 The state is copied as it is, chunk by chunk, with one more row that marks it as restored. So every
 member writes the same snapshot, and none has to load it. The cluster's first log entries do the
-rest (`coord.core.cluster.restore`)."""
+rest (`coord.core.restore`)."""
 
 from __future__ import annotations
 

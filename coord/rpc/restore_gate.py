@@ -1,7 +1,7 @@
 """Holds back calls until the first leader of a restored cluster has completed the restore.
 
 Before that, the state has the revision, the sessions and the leases of the backup, which no caller
-may see or use. See `coord.core.cluster.restore`."""
+may see or use. See `coord.core.restore`."""
 
 from __future__ import annotations
 

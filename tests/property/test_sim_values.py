@@ -10,8 +10,8 @@ import pytest
 
 from chaos.sim.plan import VALUES, make_plan
 from chaos.sim.runner import run_one
+from coord.core.attachments import commands as blob_commands
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.blobs import commands as blob_commands
 from coord.core.workflows.evaluation import map_lists
 from coord.replication.raft.snapshots.values import SnapshotValues
 from coord.values import port

@@ -10,6 +10,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from coord.codec.kinds import CommandKind as K
+from coord.core.attachments.commands import DeleteBlob, WriteBlob
 from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
@@ -19,7 +20,6 @@ from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.base.values import ZSTD, Compressed
 from coord.core.batch import Command
-from coord.core.blobs.commands import DeleteBlob, WriteBlob
 from coord.core.boards.commands import WriteBoard
 from coord.core.boards.watches import WatchBoard
 from coord.core.bulk.commands import BulkTasks, BulkWorkflows

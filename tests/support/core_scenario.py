@@ -32,6 +32,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Event, EventKind, RequestId
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.cluster.hold import RESTORED, HoldEvent
+from coord.core.explain.task import explain_task
 from coord.core.invariants import check_delta, check_state, mark
 from coord.core.journal.commands import JournalWritten, Written
 from coord.core.journal.queries import handover, journal_of
@@ -48,7 +49,6 @@ from coord.core.sessions.queries import list_sessions
 from coord.core.tasks.attempts.leases import ItemOutcome
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.reports import ItemOutcomes
-from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queries import (
     QueueInfo,

@@ -24,6 +24,7 @@ from hashlib import sha256
 from typing import Any
 
 from coord.core.base.refusal import Rejected
+from coord.core.explain.workflow import explain_workflow
 from coord.core.state import State
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
@@ -62,7 +63,6 @@ from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow
-from coord.core.workflows.queries.explain import explain_workflow
 from coord.core.workflows.queries.views import get_workflow, history, workflow_nodes
 from coord.core.workflows.state.records import Facts
 from coord.core.workflows.state.tables import flow_tables

@@ -20,10 +20,10 @@ from coord.codec.blobs import BlobKind
 from coord.codec.row import Kind
 from coord.codec.tasks.commands import TaskKind
 from coord.codec.workflows.commands import WorkflowKind
+from coord.core.attachments.queries import chunk_of, find_blob
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, same_content
-from coord.core.blobs.queries import chunk_of, find_blob
 from coord.core.blobs.store import BLOBS_LEVEL
 from coord.core.state import State
 from coord.core.workflows.data.results import rows_between

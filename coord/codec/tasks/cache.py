@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.codec.row import Kind, row_of
 from coord.core.cache.domain import CacheCleared, ClearCache
-from coord.core.cache.state import CACHE_LEVEL
+from coord.core.tasks.cache.state import CACHE_LEVEL
 
 
 class CacheKind(Kind):

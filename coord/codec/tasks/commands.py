@@ -18,12 +18,12 @@ from coord.codec.tasks.specs import parent_in, spec_in
 from coord.codec.tasks.traces import show_trace, trace_in
 from coord.codec.workflows.definitions import commit_in
 from coord.codec.workflows.inputs import part_of
+from coord.core.attachments.queries import may_have_pointers
 from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, RequestId
 from coord.core.base.values import Read
-from coord.core.blobs.queries import may_have_pointers
 from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS

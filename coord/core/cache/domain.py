@@ -20,9 +20,11 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
-from coord.core.cache.entries import count_entry, remove_entry, remove_span, span_of
-from coord.core.cache.hits import digest_of_payload, offer
-from coord.core.cache.state import (
+from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
+from coord.core.state import State
+from coord.core.tasks.cache.entries import count_entry, remove_entry, remove_span, span_of
+from coord.core.tasks.cache.hits import digest_of_payload, offer
+from coord.core.tasks.cache.state import (
     CACHE_LEVEL,
     ONE_TASK,
     RETENTION_TIMER,
@@ -32,8 +34,6 @@ from coord.core.cache.state import (
     entry_size,
     values_of,
 )
-from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
-from coord.core.state import State
 from coord.core.tasks.errors import queue_not_found
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables

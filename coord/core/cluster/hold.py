@@ -33,7 +33,7 @@ _HELD_MS: Final = "held_ms"
 
 
 class RestoreStep(IntEnum):
-    """The steps of `coord.core.cluster.restore`. The numbers are stored."""
+    """The steps of `coord.core.restore`. The numbers are stored."""
 
     RAISE_REVISION = 1
     END_SESSIONS = 2

@@ -16,13 +16,13 @@ from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
-from coord.core.cache.state import takes_turns
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.approvals import requests_of
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables, add_entry
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.commands.shared import limits_of_task, span_of_task, task_id_in
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal

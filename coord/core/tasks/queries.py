@@ -14,12 +14,12 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.traces import trace_id_of
 from coord.core.base.values import Value
+from coord.core.explain.blockers import blocked_count, workers_of
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.attempts.leases import check_holder, not_held
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
-from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.extensions import queue_scope
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.lifecycle.inheriting import trace_of

@@ -14,11 +14,11 @@ from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
 from coord.core.boards.store import BoardStore
-from coord.core.cache.state import ResultCache
 from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
+from coord.core.tasks.cache.state import ResultCache
 from coord.core.tasks.declared.state import Declarations
 from coord.core.tasks.extensions import Extensions
 from coord.core.tasks.family import Family

@@ -32,7 +32,6 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Value
-from coord.core.cache.state import takes_turns
 from coord.core.domain import CommandSpec, Domain, always, compression_trim, under_way
 from coord.core.journal.approvals import APPROVALS_LEVEL, approval_in
 from coord.core.journal.state import (
@@ -48,6 +47,7 @@ from coord.core.journal.state import (
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.attempts.suspension import suspend
+from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.commands.shared import HOLDS, SUBMITS, task_id_in
 from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal

@@ -2,7 +2,7 @@
 
 Each package imports only those below it in this list. `errors` and `legacy` lie above `state`.
 
-    queries       reads and explanations
+    queries       reads
     operations    the commands
     evaluation    the jobs that open nodes, create tasks and react to their ends
     lifecycle     state transitions, concurrency keys, guards, creation and removal

@@ -8,18 +8,18 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from coord.codec.blobs import BlobKind
-from coord.core.base.access import ALL_NAMES, Need, Needs, Span, Spans, Thing, Verb, beginning_with
-from coord.core.base.limits import LIMITS
-from coord.core.base.paging import page_limit
-from coord.core.base.values import size_of
-from coord.core.blobs import queries
-from coord.core.blobs.commands import (
+from coord.core.attachments import queries
+from coord.core.attachments.commands import (
     WriteBlob,
     owning_key,
     owning_queue,
     owning_workflow,
     validate_address,
 )
+from coord.core.base.access import ALL_NAMES, Need, Needs, Span, Spans, Thing, Verb, beginning_with
+from coord.core.base.limits import LIMITS
+from coord.core.base.paging import page_limit
+from coord.core.base.values import size_of
 from coord.core.blobs.errors import blob_changed
 from coord.core.state import State
 from coord.core.tasks.queries import check_held

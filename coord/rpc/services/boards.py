@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final
 
+from coord.core.attachments.queries import chunk_of
 from coord.core.base.access import Needs, Span, Spans, Thing
 from coord.core.base.bounds import validate_name
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read
 from coord.core.blobs.errors import blob_changed
-from coord.core.blobs.queries import chunk_of
 from coord.core.boards import queries
 from coord.core.boards.scopes import READS, find_scope, validate_scope
 from coord.core.boards.state import board_tables

@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from coord import clock
+from coord.core.attachments.queries import chunk_of, uploaded_content
 from coord.core.base.values import Read
-from coord.core.blobs.queries import chunk_of, uploaded_content
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, checked
 from coord.runtime import errors

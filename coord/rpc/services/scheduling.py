@@ -8,10 +8,10 @@ from google.protobuf.message import Message
 
 from coord.core.base.access import Needs, Thing
 from coord.core.base.paging import page_limit
+from coord.core.explain.worker import explain_worker
 from coord.core.scheduling import queries
 from coord.core.scheduling.queries import key_step, limit_step, worker_step
 from coord.core.scheduling.state import SchedulingTables
-from coord.core.tasks.explain.worker import explain_worker
 from coord.pb import scheduling_pb2 as pb
 from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, reads

@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 
 from coord.core.base.build import COMPILED
+from coord.core.explain.worker import WorkerExplanation, explain_worker
 from coord.core.scheduling import affinity
 from coord.core.scheduling.affinity import nearest, point_of
 from coord.core.scheduling.commands import SetWorker
@@ -14,7 +15,6 @@ from coord.core.scheduling.legacy import needs_text
 from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.sessions.commands import CloseSession
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.explain.worker import WorkerExplanation, explain_worker
 from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs
 

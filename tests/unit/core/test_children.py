@@ -12,7 +12,7 @@ from coord.core.base.invariants import InvariantViolation
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Batch, Request
 from coord.core.children import jobs
-from coord.core.children.queries import relatives_of
+from coord.core.explain.relatives import relatives_of
 from coord.core.invariants import check_state
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.family import Family, Parent

@@ -10,13 +10,13 @@ from random import Random
 import pytest
 
 from coord.core.base.request import Labels
+from coord.core.explain.task import Explanation, explain_task
+from coord.core.explain.worker import WorkerExplanation, explain_worker
 from coord.core.scheduling.commands import DrainWorker, PauseLimit, SetLimit
 from coord.core.scheduling.needs import Needs
 from coord.core.tasks.commands.queues import PauseQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commands.submit import CancelTask
-from coord.core.tasks.explain.task import Explanation, explain_task
-from coord.core.tasks.explain.worker import WorkerExplanation, explain_worker
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import TaskState
 from tests.support.scheduling_world import SchedulingWorld, needs

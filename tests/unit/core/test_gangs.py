@@ -8,12 +8,12 @@ import pytest
 
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.domains import validate
+from coord.core.explain.task import Explanation, explain_task
+from coord.core.explain.worker import WorkerExplanation, explain_worker
 from coord.core.scheduling.commands import DrainWorker, PauseLimit, SetLimit
 from coord.core.scheduling.needs import Needs
 from coord.core.tasks.commands.reports import FailItem, FailTasks
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
-from coord.core.tasks.explain.task import Explanation, explain_task
-from coord.core.tasks.explain.worker import WorkerExplanation, explain_worker
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
+from coord.core.attachments.commands import WriteBlob
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.blobs.commands import WriteBlob
 from coord.core.boards.commands import WriteBoard
 from coord.core.boards.watches import WatchBoard
 from coord.core.cluster.commands import RaiseLevel, SetQuota

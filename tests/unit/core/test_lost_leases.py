@@ -9,6 +9,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.explain.task import Explanation, explain_task
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
@@ -16,7 +17,6 @@ from coord.core.tasks.attempts.retrying import DEFAULT_MAX_LOST_LEASES, return_d
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks
 from coord.core.tasks.commands.reports import FailItem, FailTasks, ReleaseItem, ReleaseTasks
 from coord.core.tasks.commands.submit import RetryTask, SubmitTasks
-from coord.core.tasks.explain.task import Explanation, explain_task
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.spec import TaskSpec

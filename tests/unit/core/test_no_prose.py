@@ -11,11 +11,11 @@ from coord.codec.envelope import encode_envelope, to_batch
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Reply
 from coord.core.domains import REGISTRY, text_of
+from coord.core.explain.task import explain_task
 from coord.core.legacy import LEVEL_1_SENTENCES, before_level_2
 from coord.core.machine import Machine
 from coord.core.tasks.causes import error_text, stored_error_text
 from coord.core.tasks.commands.reports import ItemOutcomes
-from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.queries import list_tasks
 from tests.compat.varied_load import Load, Made
 

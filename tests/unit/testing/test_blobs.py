@@ -22,8 +22,8 @@ from coord.client import (
     ResourceExhaustedError,
 )
 from coord.client.blobs.transfer import WRITE_BLOB
+from coord.core.attachments.commands import WriteBlob
 from coord.core.batch import Batch
-from coord.core.blobs.commands import WriteBlob
 from coord.core.machine import Machine
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 from coord.rpc.services.context import Backend

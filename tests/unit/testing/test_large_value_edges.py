@@ -20,7 +20,7 @@ from coord.client.blobs import large_values
 from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport import compression
-from coord.core.blobs import queries
+from coord.core.attachments import queries
 from coord.pb import workflow_pb2
 from coord.pointers import MAX_INLINE_BYTES, pick_of, pointer_to
 from coord.testing import LocalCluster

@@ -73,7 +73,7 @@ async def test_approvals_lists_what_waits_for_a_person(
         boss = approve("boss", question="Pay?", quorum=2, timeout=hours(1))
         return shop.node("pay").when(boss.approved)
 
-    monkeypatch.setattr("coord.core.workflows.queries.explain._LOOKED_AT", 1)
+    monkeypatch.setattr("coord.core.explain.workflow._LOOKED_AT", 1)
     monkeypatch.setattr("coord.client.workflows.workflows._PAGE", 3)
     shop.broken = {"a"}
     cluster.work(shop.agent)

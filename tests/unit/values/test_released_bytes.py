@@ -2,8 +2,8 @@
 
 from coord.codec.envelope import encode_envelope
 from coord.codec.snapshot import SnapshotEncoder
+from coord.core.attachments.commands import WriteBlob
 from coord.core.batch import Batch, Request
-from coord.core.blobs.commands import WriteBlob
 from coord.pointers import CHUNK_BYTES
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.state_machine import ReplicatedStateMachine

@@ -13,7 +13,6 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.cache.entries import remove_span, span_of
 from coord.core.cluster.commands import _MAX_QUOTA
 from coord.core.domain import CommandSpec
 from coord.core.history.state import Erasure
@@ -24,6 +23,7 @@ from coord.core.scheduling.tenants import MAX_WEIGHT, FairnessCharge
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.attempts.retrying import forget_retries, note_resumed, set_retries_per_minute
+from coord.core.tasks.cache.entries import remove_span, span_of
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.errors import being_deleted, being_redriven, queue_not_empty, queue_not_found

@@ -23,7 +23,6 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import RESULT, check_marks, check_upload, take_upload
-from coord.core.cache.entries import keep_result
 from coord.core.domain import CommandSpec, Trim, compression_trim
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
@@ -33,6 +32,7 @@ from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progress, settle_task
 from coord.core.tasks.attempts.reservations import waive_estimates
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
+from coord.core.tasks.cache.entries import keep_result
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import HOLDS, ITEM_US, validate_lease
 from coord.core.tasks.errors import not_in_workflow, task_finished

@@ -15,9 +15,9 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.request import labels_of
-from coord.core.cache.hits import look_up, offer
 from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
+from coord.core.tasks.cache.hits import look_up, offer
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.lifecycle.ending import cancel, enter_finished
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over

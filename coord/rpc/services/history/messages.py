@@ -14,8 +14,8 @@ from coord.codec.workflows.definitions import put_argument
 from coord.codec.workflows.inputs import bounded, composed, input_in
 from coord.core.auth.grants import Grants
 from coord.core.base.values import Read, Value
+from coord.core.explain.blockers import sees
 from coord.core.journal.state import Entry
-from coord.core.tasks.explain.blockers import sees
 from coord.core.tasks.records import task_id_of
 from coord.core.workflows.data.results import as_list
 from coord.core.workflows.definitions.model import Argument, Edge

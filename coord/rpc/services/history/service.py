@@ -13,9 +13,9 @@ from coord.core.base.names import end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import labels_of
+from coord.core.explain.blockers import sees
 from coord.core.history.state import HISTORY_LEVEL
 from coord.core.state import State
-from coord.core.tasks.explain.blockers import sees
 from coord.core.tasks.records import serial_of
 from coord.history.capture import lease_end
 from coord.history.records import STATES, TASK, WORKFLOW, Head, LeaseEnd

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Final
 
-from coord.core.blobs.queries import needs_pointers
+from coord.core.attachments.queries import needs_pointers
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import WORKER_KIND

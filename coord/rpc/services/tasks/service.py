@@ -13,12 +13,12 @@ from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import size_of
-from coord.core.children.queries import relatives_of
+from coord.core.explain.relatives import relatives_of
+from coord.core.explain.task import explain_task
 from coord.core.tasks import queries
 from coord.core.tasks.commands.claim import claim_size
 from coord.core.tasks.commands.reports import HeartbeatTasks
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.queries import queue_stats, queue_step, task_step
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.states import TaskState

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from coord.core.attachments.queries import BlobInfo
 from coord.core.base.access import Span, only
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.errors import blob_not_found
-from coord.core.blobs.queries import BlobInfo
 from coord.core.state import State
 from coord.core.topics.queries import find_message
 from coord.core.topics.state import topic_tables

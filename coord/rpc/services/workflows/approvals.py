@@ -8,11 +8,11 @@ from collections.abc import Iterable
 from coord.core.base.access import ALL_NAMES, SOME_NAME, Span, Thing, Verb, only
 from coord.core.base.context import Caller
 from coord.core.base.refusal import Rejected
+from coord.core.explain.workflow import Cursor, Pending, pending_step
 from coord.core.state import State
 from coord.core.workflows.definitions.model import Approval
 from coord.core.workflows.operations.approvals import Decide, answer_schema, requesters_of
 from coord.core.workflows.operations.common import span_of_workflow
-from coord.core.workflows.queries.explain import Cursor, Pending, pending_step
 from coord.core.workflows.state.tables import FlowTables, find_workflow, flow_tables
 from coord.pb import workflow_pb2 as pb
 from coord.rpc.call import Call

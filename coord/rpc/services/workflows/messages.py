@@ -11,9 +11,9 @@ from coord.codec.workflows.definitions import put_facts
 from coord.codec.workflows.inputs import bounded, input_of_workflow
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import Read
+from coord.core.explain.workflow import NodeReason, stuck_reason
 from coord.core.state import State
 from coord.core.workflows.data.results import Result
-from coord.core.workflows.queries.explain import NodeReason, stuck_reason
 from coord.core.workflows.queries.views import (
     DefinitionInfo,
     EventInfo,

@@ -15,6 +15,7 @@ from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read, inline_only
+from coord.core.explain.workflow import explain_workflow
 from coord.core.state import State
 from coord.core.tasks.commands.shared import span_of_task
 from coord.core.tasks.queries import check_held
@@ -24,7 +25,6 @@ from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import span_of_definition, span_of_workflow
 from coord.core.workflows.operations.fork import ForkWorkflow, read_by_fork
 from coord.core.workflows.queries import views
-from coord.core.workflows.queries.explain import explain_workflow
 from coord.core.workflows.state.records import Facts, WorkflowState
 from coord.core.workflows.state.search_index import Between, Ranges
 from coord.pb import workflow_pb2 as pb

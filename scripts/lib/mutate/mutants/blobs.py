@@ -27,7 +27,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "abandoned-upload-stays",
-        "coord/core/blobs/commands.py",
+        "coord/core/attachments/commands.py",
         "ctx.timers.arm(UPLOAD_TIMER, serial, content.expires_at_ms)",
         "pass",
         f"{_NAMED}::test_an_abandoned_upload_expires",

@@ -29,14 +29,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "cache-ignores-the-age-that-a-task-accepts",
-        "coord/core/cache/hits.py",
+        "coord/core/tasks/cache/hits.py",
         "min(entry.expires_at_ms, entry.stored_ms + task.options.cache_ms)",
         "entry.expires_at_ms",
         _CACHE,
     ),
     mutant(
         "cache-mixes-versions",
-        "coord/core/cache/hits.py",
+        "coord/core/tasks/cache/hits.py",
         "(version == wanted or is_live) and ",
         "",
         _CACHE,

@@ -13,7 +13,7 @@ _CLUSTER: Final = "tests/integration/test_restored_cluster.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "second-restore-issues-the-same-ids",
-        "coord/core/cluster/restore.py",
+        "coord/core/restore.py",
         "first_revision(ctx.revision, state_wall_ms, ctx.wall_ms)",
         "ctx.revision + _MARGIN",
         _DISASTER,

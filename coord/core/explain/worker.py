@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted
+from coord.core.explain.blockers import has_free_slot, paused
 from coord.core.scheduling.admission import room_for, worker_room
 from coord.core.scheduling.blockers import (
     AFFINITY,
@@ -36,7 +37,6 @@ from coord.core.scheduling.queries import WorkerInfo, get_worker, moment
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import held_by
 from coord.core.state import State
-from coord.core.tasks.explain.blockers import has_free_slot, paused
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import TASK, serial_of_rank, task_id_of
 

@@ -12,7 +12,9 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.blobs.store import DELETED
-from coord.core.cache.state import (
+from coord.core.scheduling.versions import version_in
+from coord.core.tasks.accounting import add_size
+from coord.core.tasks.cache.state import (
     RETENTION_TIMER,
     Entry,
     EntryKey,
@@ -21,8 +23,6 @@ from coord.core.cache.state import (
     entry_weight,
     values_of,
 )
-from coord.core.scheduling.versions import version_in
-from coord.core.tasks.accounting import add_size
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Task

@@ -9,7 +9,8 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
-from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
+from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
+from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.journal.approvals import approval_in
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
 from coord.core.scheduling.versions import version_in
@@ -18,7 +19,6 @@ from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import attempts_allowed, lost_leases_allowed
 from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeout
 from coord.core.tasks.errors import task_not_found
-from coord.core.tasks.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.mail import REPLY, mailbox_in
 from coord.core.tasks.parking import has_changed, parked_reason

@@ -12,10 +12,10 @@ from coord.core.base.context import Context
 from coord.core.base.values import Ref, Value, key_of
 from coord.core.blobs.attaching import RESULT
 from coord.core.blobs.store import DELETED, Blob
-from coord.core.cache.entries import span_of
-from coord.core.cache.state import Entry, EntryKey, candidate_key, turn_key
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import MAX_VERSIONS, version_in
+from coord.core.tasks.cache.entries import span_of
+from coord.core.tasks.cache.state import Entry, EntryKey, candidate_key, turn_key
 from coord.core.tasks.labels import DUE_LABEL
 from coord.core.tasks.lifecycle.ending import enter_finished
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL

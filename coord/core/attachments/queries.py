@@ -5,12 +5,12 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, NamedTuple
 
+from coord.core.attachments.state import blob_tables
 from coord.core.base.paging import STEP_ROWS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import names_in
 from coord.core.blobs.errors import blob_not_found, upload_not_found, value_deleted
-from coord.core.blobs.state import blob_tables
 from coord.core.blobs.store import DELETED, Blob
 from coord.core.state import State
 from coord.core.tasks.errors import task_not_found

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from coord.core.attachments.state import BlobTables, check, make_tables, rebuild, tables_size
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes, invalid, too_large, validate_name
 from coord.core.base.context import Context
@@ -16,7 +17,6 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Ref, Value, key_of, size_of
 from coord.core.blobs.attaching import uploader, use_up
 from coord.core.blobs.errors import SENTENCES, upload_not_found, workflow_runs, wrong_offset
-from coord.core.blobs.state import BlobTables, check, make_tables, rebuild, tables_size
 from coord.core.blobs.store import (
     DELETED,
     UPLOAD_TIMER,

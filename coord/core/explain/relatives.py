@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
 from coord.core.children.state import ChildTables
+from coord.core.explain.blockers import sees
 from coord.core.scheduling.blockers import LIMIT, Blocker, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
-from coord.core.tasks.explain.blockers import sees
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import CLAIMED, READY
 from coord.core.tasks.transitions import keeps_key

@@ -12,12 +12,12 @@ from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted
+from coord.core.explain.blockers import ON_HOLD
+from coord.core.explain.task import explain_task
 from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
-from coord.core.tasks.explain.blockers import ON_HOLD
-from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.parking import has_changed
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec

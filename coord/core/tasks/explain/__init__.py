@@ -1,1 +1,0 @@
-"""Explanations of why a task is not running, or why a worker is idle."""
