@@ -3,6 +3,7 @@ and the limits that hold the rates of task functions and the budgets of workflow
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -108,6 +109,14 @@ async def _define_budget(client: Client, workflow: str, amount: int) -> None:
     all workflows in it. One that exists stays as it is, because somebody may have raised it."""
     name = f"{workflow}{BUDGET}"
     try:
-        await client.limits.get(name)
+        found = await client.limits.get(name)
     except NotFoundError:
         await client.limits.set(name, budget=Budget(amount), by=f"workflow:{workflow}")
+        return
+    if found.budget is not None and found.budget.amount != amount:
+        # Unlike structlog, `logging` does not write to a submitting program's standard output.
+        logging.getLogger("agentnode").warning(
+            f"workflow {workflow!r} declares a budget of {amount}, but its runs get"
+            f" {found.budget.amount} from the existing limit. To apply the declared budget, run"
+            f" `coord limit set {name} --budget {amount} --by workflow:{workflow}`"
+        )

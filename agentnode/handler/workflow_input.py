@@ -11,6 +11,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+import structlog
+
 from agentnode.base.ports import ClaimedTask, FlowsApi
 from agentnode.errors import PermanentError
 from coord.client import PayloadForm
@@ -118,6 +120,9 @@ def parts_of(claim: ClaimedTask, flows: FlowsApi) -> list[Part]:
     place = claim.workflow
     if place is None or claim.payload_form == PayloadForm.NONE:
         return []
+    for text in place.warnings:
+        log = structlog.get_logger("agentnode.task")
+        log.warning(text, task_id=claim.task_id, workflow_id=place.workflow_id)
     if not (place.arguments or place.inputs or place.items):
         return [Part("", claim.payload or None)] if place.is_value else []
     payload = json_list(place.items) if place.items else claim.payload

@@ -157,7 +157,14 @@ class DurableCall:
             self._turn.finish()
             run.end(self._call, visit)
         run.observe(self._call, self._origin, self._outcome)
+        if self._timeouts_at_start:
+            self._warn_of_unrecorded_timeout()
         return value
+
+    def _warn_of_unrecorded_timeout(self) -> None:
+        expired = [one for one in self._timeouts_at_start.values() if one.expired()]
+        if len(expired) > len(self._expired_at_start) and not self._was_cancelled:
+            self._run.warn_once("timeout", f"{self._call} {timeouts.UNRECORDED}")
 
     async def _admit(self, visit: Visit) -> None:
         guard = self._run.guard
@@ -408,6 +415,8 @@ class DurableCall:
                 ended.append(result.entry)
                 run.order.add(turn, result.position)
 
+        if timeouts.has_anyio_deadline():
+            run.warn_once("anyio", f"{self._call} {timeouts.LOST_IN_SUSPENSION}")
         keeps = options.get("keep_concurrency", False)
         self._pending = Pending(self._slot, signals, deadline_ms, keeps, on_end, self._has_timeout)
         self._turn = turn

@@ -53,6 +53,7 @@ from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
+from agentnode.replay.reused_keys import ReusedKeys
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.unawaited import ThreadCalls
@@ -138,6 +139,10 @@ class Run:
         if self.in_threads:
             self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
         return waits
+
+    @cached_property
+    def _reused_keys(self) -> ReusedKeys:
+        return ReusedKeys(self.history)
 
     @cached_property
     def _matcher(self) -> Matcher:
@@ -331,6 +336,9 @@ class Run:
             self._open += 1
         if call.kind is not Kind.WAIT:
             note_step(runs=False)
+            may_run = call.named and isinstance(found, Slot) and found.failure is None
+            if may_run and (warning := self._reused_keys.check(call)):
+                self.warn_once("key", warning)
         self.order.activity()
         return found
 

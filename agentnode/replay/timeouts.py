@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from itertools import zip_longest
@@ -23,6 +25,15 @@ _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
 # What `async for` and `anext` await. The first referent of each leads to the generator.
 _GENERATOR_AWAITABLES: Final = ("async_generator_asend", "anext_awaitable")
 _CLOCK_RESOLUTION_S: Final = 0.001
+
+UNRECORDED: Final = (
+    "outlived a timeout that did not cancel it. That timeout is not recorded, so a restarted"
+    " handler may take another path: race the call against ctx.sleep instead"
+)
+LOST_IN_SUSPENSION: Final = (
+    "is inside an anyio timeout, which cannot fire while the task is suspended: pass timeout_ms to"
+    " the wait instead"
+)
 
 
 class _Waiter(NamedTuple):
@@ -69,6 +80,13 @@ def expire(timer: Timer) -> None:
 def has_sleeping_task(branches: Branches) -> bool:
     """Return whether a task is nothing but an `asyncio.sleep`, as the timer of a race is."""
     return any(getattr(one.work, "cr_code", None) is asyncio.sleep.__code__ for one in branches)
+
+
+def has_anyio_deadline() -> bool:
+    """Return whether a timeout of anyio encloses the current task."""
+    if "anyio._backends._asyncio" not in sys.modules:  # entering a cancel scope imports it
+        return False
+    return math.isfinite(sys.modules["anyio"].current_effective_deadline())
 
 
 def _timers_of(work: Any) -> Iterator[Timer]:

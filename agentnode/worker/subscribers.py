@@ -101,6 +101,14 @@ class _Loop:
                         f"{other.name!r} to @agent.subscribe. If this is another application, pass"
                         " a new name"
                     )
+            is_added = not exists and found.messages and not self._subscriber.from_end
+            if is_added and (used := [one.name for one in found.subscriptions if one.acknowledged]):
+                self._log.warning(
+                    "a new subscription starts at the oldest retained message. If the function was"
+                    " renamed, it handles old messages again: pass its old name as subscription=",
+                    messages=found.messages,
+                    existing=used,
+                )
         await topics.subscribe(
             topic,
             name,

@@ -1114,6 +1114,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.WorkflowPart.items_wanted": "A map iterates over the items that this task commits or returns. A map's task may commit items only if this is set.",
     "coord.v1.WorkflowPart.iteration": "For a loop: the number of iterations started.",
     "coord.v1.WorkflowPart.limits_around": "Limits inherited from enclosing workflows. The task's spending also counts against them.",
+    "coord.v1.WorkflowPart.warnings": "Parts of the input that are unexpectedly missing. The worker should log these messages.",
     "coord.v1.WorkflowSignal.id": "Identifies the signal, so that duplicates are ignored.",
     "coord.v1.Workflows": "Stores definitions, and starts and controls workflows.",
     "coord.v1.Workflows.Control": "Pauses, resumes or cancels a workflow.",

@@ -443,7 +443,7 @@ class NodeInput(_message.Message):
     def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: bool = ..., is_list: bool = ...) -> None: ...
 
 class WorkflowPart(_message.Message):
-    __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler", "items_wanted")
+    __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler", "items_wanted", "warnings")
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -457,6 +457,7 @@ class WorkflowPart(_message.Message):
     LIMITS_AROUND_FIELD_NUMBER: _ClassVar[int]
     IS_HANDLER_FIELD_NUMBER: _ClassVar[int]
     ITEMS_WANTED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     workflow_id: str
     node: str
     index: int
@@ -470,7 +471,8 @@ class WorkflowPart(_message.Message):
     limits_around: _containers.RepeatedScalarFieldContainer[str]
     is_handler: bool
     items_wanted: bool
-    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: bool = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: bool = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: bool = ..., items_wanted: bool = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: bool = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: bool = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: bool = ..., items_wanted: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowNode(_message.Message):
     __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question")

@@ -21,6 +21,7 @@ from agentnode.replay.hints import code_of
 
 _SAVE: Final = "save_checkpoint"
 _READS: Final = ("checkpoint", "checkpoint_json")
+_MEMBERS: Final = frozenset({_SAVE, *_READS})
 _FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _EXITS: Final = (ast.Break, ast.Return, ast.Raise)
 
@@ -29,13 +30,14 @@ _Position = tuple[int | None, int | None]  # the end of a call, which its `await
 
 
 class LoopCall(NamedTuple):
-    """A call in a loop that saves checkpoints."""
+    """A call in a loop that uses checkpoints."""
 
     resumes: bool  # the loop starts where the checkpoint says
     may_repeat_round: bool  # equal arguments may mean that the loop repeats the saved round
     saves_position: bool  # a round always saves the same checkpoint
 
 
+_UNKNOWN: Final = LoopCall(resumes=False, may_repeat_round=True, saves_position=False)
 _by_file: dict[str, dict[_Position, LoopCall]] = {}
 
 
@@ -46,11 +48,11 @@ def read_loops(handler: Callable[..., Any]) -> None:
 
 
 def current_loop_call() -> LoopCall | None:
-    """Describe the call that the handler is making, if a loop around it saves checkpoints."""
+    """Describe the call that the handler is making, if a loop around it uses checkpoints."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and not code_of(frame.f_code, frame.f_globals).is_entry_point:
         code = frame.f_code
-        if _SAVE in code.co_names:
+        if not _MEMBERS.isdisjoint(code.co_names):
             if code.co_filename not in _by_file:
                 _read(code.co_filename)
             if found := _by_file[code.co_filename].get(_position(code, frame.f_lasti)):
@@ -67,7 +69,8 @@ def _position(code: CodeType, offset: int) -> _Position:
 def _read(filename: str) -> None:
     try:
         source = Path(filename).read_bytes()
-        _by_file[filename] = _calls_in(source) if _SAVE.encode() in source else {}
+        is_used = _SAVE.encode() in source or b".checkpoint" in source
+        _by_file[filename] = _calls_in(source) if is_used else {}
     except (OSError, SyntaxError, ValueError, RecursionError):
         _by_file[filename] = {}
 
@@ -82,11 +85,19 @@ def _calls_in(source: bytes) -> dict[_Position, LoopCall]:
             for node in nodes:  # an inner loop comes later, and overrides the outer one
                 if isinstance(node, _Loop):
                     found.update(_calls_of(node, restored))
+                    if _mentions([_header(node)], restored):  # a helper may save the checkpoint
+                        for call in _walk(node.body):
+                            if isinstance(call, ast.Call):
+                                found.setdefault((call.end_lineno, call.end_col_offset), _UNKNOWN)
     return found
 
 
+def _header(loop: _Loop) -> ast.expr:
+    return loop.test if isinstance(loop, ast.While) else loop.iter
+
+
 def _calls_of(loop: _Loop, restored: set[str]) -> Iterator[tuple[_Position, LoopCall]]:
-    header = loop.test if isinstance(loop, ast.While) else loop.iter
+    header = _header(loop)
     nodes = list(_walk([header, *loop.body] if isinstance(loop, ast.While) else loop.body))
     calls = [one for one in nodes if isinstance(one, ast.Call)]
     saves = [one for one in calls if getattr(one.func, "attr", "") == _SAVE]

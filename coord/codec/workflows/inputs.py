@@ -17,6 +17,7 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
+from coord.core.workflows.data.lost_results import lost_inputs
 from coord.core.workflows.data.results import items_wanted
 from coord.core.workflows.queries.views import workflow_info
 from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
@@ -29,19 +30,23 @@ _RESULTS_A_NODE: Final = 8  # to look at a node takes as long as to read so many
 _JSON_BYTES_A_RESULT: Final = 100  # to parse so many bytes takes as long as to read a result
 
 
-def composed(parts: Parts, read: Read) -> bytes:
-    """Return parts as one JSON text."""
-    found = grouped([(part.name, part.in_list, _value(part, read)) for part in parts])
+def composed(parts: Parts, read: Read, missing: list[str] | None = None) -> bytes:
+    """Return parts as one JSON text. Fields that do not exist are added to `missing`."""
+    found = grouped([(part.name, part.in_list, _value(part, read, missing)) for part in parts])
     return joined(
         [(name, one if isinstance(one, bytes) else json_list(one)) for name, one in found]
     )
 
 
-def _value(part: Part, read: Read) -> bytes:
-    data = composed(part.value, read) if isinstance(part.value, tuple) else read(part.value)
+def _value(part: Part, read: Read, missing: list[str] | None) -> bytes:
+    value = part.value
+    data = composed(value, read, missing) if isinstance(value, tuple) else read(value)
     if part.field and MARK in data:
         return pick_of(part.field, data)
-    return (field_of(data, part.field) if part.field else data) or b"null"
+    found = field_of(data, part.field) if part.field else data
+    if found is None and missing is not None and data not in (b"", b"null"):
+        missing.append(part.field)
+    return found or b"null"
 
 
 def input_of_workflow(workflow: Workflow, read: Read) -> bytes:
@@ -102,10 +107,21 @@ def part_of(
     for one in found.arguments:
         put_argument(one, message.arguments.add(), read)
     message.is_value, payload, whole = found.is_value, read(found.payload), read(found.of_workflow)
+    missing: list[str] = []
     if found.parts and found.arguments:
-        whole = composed(found.parts, read)
+        whole = composed(found.parts, read, missing)
     elif found.parts:
-        payload = composed(found.parts, read)
+        payload = composed(found.parts, read, missing)
+    if missing:
+        message.warnings.append(
+            f"the parent workflow passed the field {missing[0]!r}, which does not exist, so this"
+            " task gets null in its place. Correct the field's name, or always include the field"
+        )
+    if task.flow.unit == 0 and (lost := lost_inputs(tables, workflow, task.flow.node)):
+        message.warnings.append(
+            f"the results of node {lost[0]!r} were deleted with their queue, so this task reads"
+            " them as missing. To compute them again, fork the workflow at that node"
+        )
     message.workflow_input = whole
     return payload, work
 

@@ -142,6 +142,20 @@ async def test_any_other_loop_replays_from_the_top_with_a_warning(app, body, war
     assert "wait 'go' replays the outcome of an equal call" in warnings()[0]
 
 
+async def test_a_loop_whose_helper_saves_the_checkpoint_is_reported(app, warnings):
+    async def body(ctx):
+        def finish(page):
+            ctx.save_checkpoint(page + 1)
+
+        for page in range(ctx.checkpoint_json(0), 2):
+            await ctx.sleep(1_000, key=f"rest {page}")
+            await ctx.send("out", "done")
+            finish(page)
+
+    await app.deploy(body)
+    assert "step 'send' replays the outcome of an equal call" in warnings()[0]
+
+
 async def test_a_loop_that_repeats_its_saved_round_replays_it(app):
     async def body(ctx):
         for page in range(ctx.checkpoint_json(0), 3):
