@@ -14,8 +14,7 @@ from coord.cli.output import Column, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Client, TaskType
-from coord.client.tasks.task_types import options_shown
-from coord.client.tasks.type_warnings import type_warnings
+from coord.client.tasks.task_types import options_shown, type_warnings
 from coord.workflow.problems import did_you_mean
 
 _COLUMNS: Final = (
@@ -70,7 +69,7 @@ async def types(
 
 async def warn_of_unknown_types(client: Client, submitted: Iterable[tuple[str, str]]) -> None:
     """Print a warning for each pair of a queue and a type that looks mistyped."""
-    for warning in await type_warnings(client.queues, submitted):
+    for warning in await type_warnings(client.queues.task_types, submitted):
         note(f"warning: {warning}")
 
 

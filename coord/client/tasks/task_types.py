@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any, Final
@@ -11,6 +12,7 @@ from typing import Any, Final
 from coord.client.context import ClientContext
 from coord.client.tasks.convert import spec_from
 from coord.client.transport.channel import ClientMethod
+from coord.client.transport.errors import CoordError
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
 from coord.pb import task_type_pb2 as pb
@@ -24,6 +26,7 @@ LIST_TYPES = ClientMethod(
     _SERVICE + "List", pb.ListTaskTypesRequest, pb.ListTaskTypesResponse, alone=True
 )
 _PAGE_TYPES: Final = 1_000
+_LOOKUP_MS: Final = 2_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +120,7 @@ def options_shown(one: TaskType) -> dict[str, str]:
     return dict(sorted(shown.items()))
 
 
-def undeclared(types: Sequence[TaskType], queue: str, name: str) -> str:
+def _undeclared(types: Sequence[TaskType], queue: str, name: str) -> str:
     """Return a warning if a type or its queue looks mistyped, and otherwise "". A queue without
     declarations is not suspicious in itself, because workers need not declare."""
     queues = [one.queue for one in types if name in (one.name, *one.aliases)]
@@ -129,3 +132,21 @@ def undeclared(types: Sequence[TaskType], queue: str, name: str) -> str:
         return f"{problem}; did you mean queue {get_close_matches(queue, queues, 1, 0)[0]!r}?"
     near = get_close_matches(name, names, 1)
     return f"{problem}; did you mean {near[0]!r}?" if near else problem
+
+
+async def type_warnings(
+    read: Callable[..., Awaitable[list[TaskType]]], submitted: Iterable[tuple[str, str]]
+) -> list[str]:
+    """Return warnings about pairs of a queue and a type. Their tasks are already submitted, so a
+    failed lookup is not an error. `read` is `client.queues.task_types`."""
+    warnings = []
+    with suppress(CoordError):
+        for queue, name in submitted:
+            if not name:
+                continue
+            types = await read(queue, timeout_ms=_LOOKUP_MS)
+            if not types or _undeclared(types, queue, name):
+                with suppress(CoordError):  # the caller may be restricted to its own queues
+                    types = await read(timeout_ms=_LOOKUP_MS)
+                warnings.append(_undeclared(types, queue, name))
+    return [one for one in warnings if one]

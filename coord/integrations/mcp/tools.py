@@ -25,8 +25,7 @@ from coord.client import (
     Workflow,
     WorkflowState,
 )
-from coord.client.tasks.task_types import options_shown
-from coord.client.tasks.type_warnings import type_warnings
+from coord.client.tasks.task_types import options_shown, type_warnings
 
 Json = dict[str, Any]
 Kind = Literal["task", "workflow"]
@@ -323,7 +322,7 @@ class _Tools:
             idempotency_key=idempotency_key,
             labels=labels or {},
         )
-        warnings = await type_warnings(self._client.queues, [(queue, type)])
+        warnings = await type_warnings(self._client.queues.task_types, [(queue, type)])
         answer: Json = {"id": task.task_id, "existed": task.existed}
         return answer | {"warning": warnings[0]} if warnings else answer
 

@@ -49,7 +49,7 @@ def accept_unless(payload: bytes, error: Exception) -> Any:
 
 
 def calls(cli: Cli) -> list[list[TaskSpec]]:
-    return [arguments[0] for _, arguments, _ in cli.client.calls]
+    return [arguments[0] for name, arguments, _ in cli.client.calls if name != "queues.task_types"]
 
 
 def sent(cli: Cli) -> list[TaskSpec]:

@@ -152,7 +152,7 @@ def _check_rights(ctx: Context, spec: TaskSpec) -> Rejected | None:
 
 
 def _unusable(declared: TaskType, one: ArgumentOption) -> Rejected:
-    path = ".".join([step.names[0] for step in one.path])
+    path = one.dotted
     kind = "a duration" if one.option == DELAY else "an integer or a short string"
     form = "that argument alone" if len(declared.binding.parameters) == 1 else "an object"
     return invalid(

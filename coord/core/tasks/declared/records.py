@@ -39,6 +39,11 @@ class ArgumentOption(NamedTuple):
     is_uuid: bool = False
     spellings: tuple[tuple[str, str], ...] = ()
 
+    @property
+    def dotted(self) -> str:
+        """The path, for error messages."""
+        return ".".join([step.names[0] for step in self.path])
+
 
 class Binding(NamedTuple):
     """Everything that determines which options a payload yields."""

@@ -11,6 +11,7 @@ from coord.core.base.context import Context
 from coord.core.base.json_values import LARGE
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
+from coord.core.tasks.computed import DELAY
 from coord.core.tasks.declared.arguments import arguments_in, parse_payload, read_options
 from coord.core.tasks.declared.options import (
     declared_limits,
@@ -76,8 +77,8 @@ def declared_task(
         texts = {} if is_large else read_options(declared.binding, given)
         for one in open_options(declared, spec):
             if one.option not in texts:
-                path = ".".join([step.names[0] for step in one.path])
-                return bad_option(one.option, path, "large" if is_large else "missing")
+                problem = "delay" if one.option == DELAY else "key"
+                return bad_option(one.option, one.dotted, "large" if is_large else problem)
     found = merged(tables.tasks, (workflow.name[0], spec.queue), spec, declared, texts)
     if isinstance(found, TaskSpec):  # its workflow decides these
         found.retention_ms, found.not_before_unix_ms = spec.retention_ms, spec.not_before_unix_ms

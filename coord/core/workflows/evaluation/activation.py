@@ -12,10 +12,15 @@ from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.data.computed import read_by_options, task_of_node, values_of_node
 from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts
+from coord.core.workflows.data.declared import (
+    declaration_of,
+    declared_task,
+    read_by_declaration,
+)
 from coord.core.workflows.data.reading import are_at_hand, wait_for_values
 from coord.core.workflows.data.results import ItemRow, item_counts, rows_between
 from coord.core.workflows.definitions.graph import NO_NODE, is_partial, needed_of
-from coord.core.workflows.definitions.model import SLEEP, Approval, Child, Wait, options_of
+from coord.core.workflows.definitions.model import SLEEP, Approval, Child, Node, Wait, options_of
 from coord.core.workflows.errors import reason_of
 from coord.core.workflows.evaluation.children import read_by_start, start_child
 from coord.core.workflows.evaluation.commits import drop_items
@@ -144,13 +149,19 @@ def _begin(
         _start_child(ctx, tables, workflow, place, node)
 
 
+def _reads_values(tables: FlowTables, workflow: Workflow, spec: Node) -> bool:
+    if spec.computed or isinstance(spec.does, Child):
+        return True
+    return declaration_of(tables, workflow, spec.does) is not None
+
+
 def _waits_to_begin(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, kind: JobKind
 ) -> bool:
     """Return whether a node that is not a map has to wait for values before it opens, or before the
     next round of its loop."""
     spec = tables.graph(workflow).nodes[place]
-    if not ctx.refs.count or not (spec.computed or isinstance(spec.does, Child)):
+    if not ctx.refs.count or not _reads_values(tables, workflow, spec):
         return False
     if kind is JobKind.REPEAT:
         node = replace(node, iteration=node.iteration + 1)
@@ -160,6 +171,7 @@ def _waits_to_begin(
         needed = read_by_start(ctx, tables, workflow, place, node)
     else:
         needed = read_by_options(tables, workflow, options_of(spec.computed, undo=False))
+        needed += read_by_declaration(ctx, tables, workflow, spec.does, (place, node, 0))
     return wait_for_values(ctx, tables, Job(kind, workflow.serial, place), needed)
 
 
@@ -169,7 +181,7 @@ def _waits_to_fill(
     """Return whether a map has to wait for values before its next task. It has `room` for so many
     tasks."""
     spec = tables.graph(workflow).nodes[place]
-    if not ctx.refs.count or not (spec.computed or isinstance(spec.does, Child)):
+    if not ctx.refs.count or not _reads_values(tables, workflow, spec):
         return False
     first = len(node.tasks or ())
     needed = _read_by_unit(ctx, tables, workflow, place, node, first)
@@ -194,7 +206,8 @@ def _read_by_unit(
     if isinstance(spec.does, Child):
         return read_by_start(ctx, tables, workflow, place, node, unit)
     first, *others = [one.payload for one in found[0]]
-    return read_by_options(tables, workflow, options_of(spec.computed, undo=False), first, others)
+    own = read_by_options(tables, workflow, options_of(spec.computed, undo=False), first, others)
+    return own + read_by_declaration(ctx, tables, workflow, spec.does, (place, node, unit))
 
 
 def _begin_wait(
@@ -219,6 +232,7 @@ def _make_single(
     declared: TaskSpec,
 ) -> None:
     spec = task_of_node(ctx, tables, workflow, place, declared)
+    spec = declared_task(ctx, tables, workflow, spec, (place, node, 0))
     if isinstance(spec, Rejected):
         end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(spec))
         return
@@ -347,6 +361,7 @@ def _begin_unit(
     if isinstance(does, TaskSpec):
         first, *others = [one.payload for one in found[0]]
         spec = task_of_node(ctx, tables, workflow, place, does, first, others)
+        spec = declared_task(ctx, tables, workflow, spec, (place, node, unit))
         if isinstance(spec, Rejected):
             return spec
         every = [one for row in found for one in row]

@@ -27,6 +27,10 @@ from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.data.computed import read_by_options, task_of_node
+from coord.core.workflows.data.declared import (
+    declared_task,
+    read_by_declaration,
+)
 from coord.core.workflows.data.inputs import result_to_undo
 from coord.core.workflows.data.reading import wait_for_values
 from coord.core.workflows.definitions.model import options_of
@@ -149,10 +153,13 @@ def _make_next_task(
         undone = result_to_undo(tables, workflow, place, node, node.undoing)
         options = options_of(tables.graph(workflow).nodes[place].computed, undo=True)
         needed = read_by_options(tables, workflow, options, undone)
+        unit = (place, node, ~node.undoing)
+        needed += read_by_declaration(ctx, tables, workflow, spec, unit)
         if wait_for_values(ctx, tables, Job(JobKind.UNDO, workflow.serial), needed):
             node.undoing += 1
             return True
         task = task_of_node(ctx, tables, workflow, place, spec, undone)
+        task = declared_task(ctx, tables, workflow, task, unit)
         if isinstance(task, Rejected):
             _give_up(node, reason_of(task))
             continue
@@ -222,10 +229,11 @@ def start_next_handler(ctx: Context, tables: FlowTables, workflow: Workflow) -> 
     run = next((one for one in workflow.handlers if one.state in NOT_ENDED), None)
     if run is None or run.state != NodeState.BLOCKED:
         return
-    spec = handler_spec(tables, workflow, run)
-    refused = refuse_task(ctx, tables, workflow, spec, spec.needs)
-    if refused is not None:
-        failed = HandlerRun(run.name, int(NodeState.FAILED), 0, reason_of(refused))
+    spec = declared_task(ctx, tables, workflow, handler_spec(tables, workflow, run), None)
+    if isinstance(spec, TaskSpec):
+        spec = refuse_task(ctx, tables, workflow, spec, spec.needs) or spec
+    if isinstance(spec, Rejected):
+        failed = HandlerRun(run.name, int(NodeState.FAILED), 0, reason_of(spec))
         _finish_handler(ctx, tables, workflow, failed, ITSELF)
         return
     note(ctx, tables, workflow, EventKind.HANDLER_STARTED, detail=run.name)

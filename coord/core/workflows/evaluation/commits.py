@@ -19,6 +19,9 @@ from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import legacy
+from coord.core.workflows.data.declared import (
+    limits_declared_for,
+)
 from coord.core.workflows.data.results import items_wanted, maps_returned_lists
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import (
@@ -83,7 +86,7 @@ def refuse_commit(ctx: Context, tables: FlowTables, task: Task, commit: Commit) 
         _check_kind(tables, workflow, task.flow, commit)
         or _check_guards(tables, workflow, task.flow.node, commit)
         or _check_children(ctx, tables, workflow, task, commit)
-        or _check_use(ctx, task, commit)
+        or _check_use(ctx, tables, task, commit)
         or _check_others(ctx, tables, workflow, commit)
     )
 
@@ -190,13 +193,16 @@ def limits_used_by(nodes: tuple[Node, ...]) -> set[str]:
     return found
 
 
-def _check_use(ctx: Context, task: Task, commit: Commit) -> Rejected | None:
+def _check_use(ctx: Context, tables: FlowTables, task: Task, commit: Commit) -> Rejected | None:
     """The caller may use the limits of what it adds. Those of its own task are always allowed."""
     caller = ctx.caller
     if caller is None:
         return None
     of_items = {name for item in commit.items for name, _ in item.limits}
-    for name in (limits_used_by(commit.children) | of_items).difference(limits_in(task.needs)):
+    declared = limits_declared_for(tables.tasks, ctx.namespace, commit.children)
+    for name in (limits_used_by(commit.children) | of_items | declared).difference(
+        limits_in(task.needs)
+    ):
         if not caller.may(Verb.USE, Thing.LIMIT, ctx.name(name)):
             return denied(caller.user, Verb.USE, Thing.LIMIT, ctx.namespace)
     return None

@@ -20,6 +20,9 @@ from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.workflows import legacy
+from coord.core.workflows.data.declared import (
+    limits_declared_for,
+)
 from coord.core.workflows.definitions.model import Definition, digests_of, queues_of
 from coord.core.workflows.definitions.validation import check_definition
 from coord.core.workflows.errors import definition_not_found
@@ -70,7 +73,9 @@ def _queues(state: State, namespace: str, command: PutDefinition) -> Iterable[Sp
 def _limits(state: State, namespace: str, command: PutDefinition) -> Iterable[Span]:
     handlers = command.definition.cleanup.handlers()
     of_handlers = {name for spec in handlers for name in limits_in(spec.needs)}
-    return [only(name) for name in limits_used_by(command.definition.nodes) | of_handlers]
+    nodes = command.definition.nodes
+    declared = limits_declared_for(state.task_tables, namespace, nodes, handlers)
+    return [only(name) for name in limits_used_by(nodes) | of_handlers | declared]
 
 
 def _validate_put(command: PutDefinition, level: int) -> Rejected | None:
