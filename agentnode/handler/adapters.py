@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import islice
 from typing import NoReturn
 
 from agentnode.errors import ReplayError
@@ -17,6 +19,28 @@ def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
     for (kind, key), found in ctx._run.history.outcomes.items():
         if kind is Kind.STEP:
             yield key, found.entry.outcome
+
+
+def warn_once(ctx: BaseContext, subject: str, text: str) -> None:
+    """See `Run.warn_once`."""
+    ctx._run.warn_once(subject, text)
+
+
+@contextmanager
+def distinct_steps(ctx: BaseContext) -> Iterator[None]:
+    """Warn about equal calls without a key in a block that resumes at a framework's checkpoint."""
+    slots = ctx._run.history.slots
+    before = len(slots)
+    yield
+    for address in list(islice(reversed(slots), len(slots) - before)):
+        if not address.named and address.counts[-1] > 1:
+            warn_once(
+                ctx,
+                "round",
+                f"the graph called {address.identity.partition(':')[0]!r} again with equal"
+                " arguments. After a crash, a later call may get the outcome of an earlier one:"
+                " give each call its own key",
+            )
 
 
 def source_of(ctx: BaseContext) -> str:

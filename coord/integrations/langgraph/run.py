@@ -19,7 +19,14 @@ from langgraph.errors import is_invalid_resume
 from langgraph.types import Command
 
 from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
-from agentnode.handler.adapters import is_kept, park, parks_on_change, source_of, was_parked
+from agentnode.handler.adapters import (
+    distinct_steps,
+    is_kept,
+    park,
+    parks_on_change,
+    source_of,
+    was_parked,
+)
 from coord.client.durations import Duration
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
@@ -85,7 +92,8 @@ async def run_graph(
     run = _Run(ctx, graph, input, config, context, stream, run_id, start, code)
     answers: dict[str, Any] = {}
     while True:
-        turn = await ctx.step(run.turn, answers, key=f"langgraph/{run.id}/{run.turns}")
+        with distinct_steps(ctx):
+            turn = await ctx.step(run.turn, answers, key=f"langgraph/{run.id}/{run.turns}")
         run.turns += 1
         if not turn["interrupts"]:
             if named is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import inspect
 import json
+from functools import partial
 from typing import Any, Final
 
 from agents import (
@@ -23,6 +24,7 @@ from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import approvals, outputs
 from coord.integrations.openai_agents.errors import passing_errors_on
 from coord.integrations.openai_agents.run import Run, current_run
+from coord.integrations.tool_state import call_tool
 
 _LOCAL_TOOLS: Final = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool)
 # The SDK sets this on the context if the output is its own error message, which has no schema.
@@ -46,7 +48,10 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
         if run is None:
             return await tool.on_invoke_tool(context, arguments)
         key = run.steps.next_key(f"tool:{tool.name}", context.tool_call_id)
-        record = await run.step(key, lambda: _call(run, tool, context, arguments))
+        call = partial(_call, run, tool, context, arguments)
+        record = await run.step(
+            key, partial(call_tool, run.steps.ctx, tool.name, context.context, call)
+        )
         setattr(context, _IS_ERROR, record.get("is_error", False))
         if "usage" in record:
             context.usage.add(deserialize_usage(record["usage"]))

@@ -31,6 +31,7 @@ from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.pydantic_ai import delegates, errors
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
+from coord.integrations.tool_state import call_tool
 from coord.integrations.usage import Budgets, charge_usage, check_budgets
 
 _EventHandler = Callable[[Any, AsyncIterable[Any]], Awaitable[None]]
@@ -193,6 +194,7 @@ class _Backend(JournalCallableOperationBackend[Any]):
         if tool_ctx is not None:
             await approvals.check(tool_ctx, steps.peek_key(name, tool_ctx.tool_call_id or ""))
             body = partial(delegates.record_call, tool_ctx, body, charge)
+            body = partial(call_tool, steps.ctx, tool_ctx.tool_name or name, tool_ctx.deps, body)
 
         async def run() -> object:
             nonlocal executed

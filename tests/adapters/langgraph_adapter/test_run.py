@@ -316,3 +316,14 @@ async def test_another_worker_continues_after_kill_9_in_each_node(
         async with agent_process(tmp_path, *arguments):
             assert await client.tasks.result(task.task_id, 120_000) == b'">abc"'
     assert runs.read_text() == "aabbcc"
+
+
+@pytest.mark.parametrize("has_key", [True, False])
+async def test_equal_steps_in_nodes_are_reported(cluster: LocalCluster, has_key: bool) -> None:
+    async def node(state: Log) -> Log:
+        key = f"draw {len(state['log'])}" if has_key else None
+        return {"log": [await current_context().step(lambda: "drawn", key=key)]}
+
+    with capture_logs() as logs:
+        await (await task_for(cluster, chain(node, node)).submit("input")).result()
+    assert any("again with equal arguments" in one["event"] for one in logs) != has_key

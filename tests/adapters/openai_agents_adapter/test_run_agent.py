@@ -19,6 +19,7 @@ from agents import ModelSettings, OpenAIChatCompletionsModel, RunConfig, Usage, 
 from agents.mcp import MCPServer
 from agents.testing import ModelStep, ScriptedModel, assistant_message, function_call
 from mcp import types as mcp
+from structlog.testing import capture_logs
 
 from agentnode import (
     Agent,
@@ -417,3 +418,18 @@ async def test_the_guide(cluster: LocalCluster) -> None:
     await cluster.advance(days=2)
     await guide.approve(cluster.client, *guide.inbox)
     assert await handle.result() == "Order 7 was refunded."
+
+
+@pytest.mark.parametrize("items", [[], ["tea"]])
+async def test_a_tool_that_changes_the_context_is_reported(
+    cluster: LocalCluster, items: list[str]
+) -> None:
+    async def pick(run: agents.RunContextWrapper[Any]) -> str:
+        run.context["cart"] += items
+        return "picked"
+
+    agent = agents.Agent("shop", model=calling(("pick", {})), tools=[function_tool(pick)])
+    handler = replayed(agent, context={"cart": []})
+    with capture_logs() as logs:
+        await (await submit(cluster, handler)).result()
+    assert sum("while tool 'pick' ran" in one["event"] for one in logs) == len(items)

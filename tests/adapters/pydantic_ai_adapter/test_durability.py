@@ -26,6 +26,7 @@ from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
+from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, Handle, UnfinishedSideEffectError, current_context, hours
 from coord.client import Budget, OutputChunk, TaskFailedError, TaskState
@@ -408,3 +409,23 @@ async def test_the_guide(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch)
         await guide.approve(cluster.client, token, call_id)
         assert await handle.result() == "Order 7 was refunded."
     assert (await cluster.client.limits.get("tokens")).spent == 120
+
+
+@pytest.mark.parametrize("items", [[], ["tea"]])
+async def test_a_tool_that_changes_the_deps_is_reported(
+    cluster: LocalCluster, items: list[str]
+) -> None:
+    async def pick(run: pydantic_ai.RunContext[Any]) -> str:
+        run.deps["cart"] += items
+        return "picked"
+
+    agent = pydantic_ai.Agent(
+        calling("pick"), name="shop", tools=[pick], capabilities=[CoordDurability()]
+    )
+
+    async def handler(ctx: Context) -> None:
+        await agent.run("Shop", deps={"cart": []})
+
+    with capture_logs() as logs:
+        await (await submit(cluster, handler)).result()
+    assert sum("while tool 'pick' ran" in one["event"] for one in logs) == len(items)
