@@ -21,7 +21,8 @@ from coord.core.schedules.commands import (
     TriggerSchedule,
 )
 from coord.core.schedules.firing import FireSchedule
-from coord.core.schedules.records import SCHEDULES_LEVEL, Schedule, Timing
+from coord.core.schedules.records import Schedule, Timing
+from coord.core.tasks.labels import SCHEDULES_LEVEL
 from coord.pb import schedule_pb2 as pb
 
 

@@ -12,7 +12,7 @@ import structlog
 from coord.codec.values import ref_packer
 from coord.core.base.request import Event
 from coord.core.base.values import Ref
-from coord.core.history.state import HistorySettings
+from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
@@ -67,14 +67,14 @@ class Capture:
         """Record the runs of this state from now on."""
         self._state, self._ctx, self._tables = state, state.ctx, state.task_tables
         self._flows, self._journal = flow_tables(state), journal_of(state)
-        self._history = state.task_tables.history
+        self._history = history_tables(state)
         self._revision, self._wall_ms = state.revision, state.wall_ms  # of the previous entry
         self._settings = self._history.settings  # the same
         state.task_tables.recorder = self
 
     def skip_to(self, state: State) -> None:
         """Observe a state that came from a snapshot. The runs before it were not seen."""
-        settings = state.task_tables.history.settings
+        settings = history_tables(state).settings
         to_ms = state.wall_ms if settings.enabled else settings.switched_wall_ms
         if settings.began_wall_ms and state.revision > self._revision:
             self.gaps.append(Gap(self._wall_ms, to_ms, GapReason.SNAPSHOT, state.revision))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from coord.core.base.request import Event
-from coord.core.history.state import Erasure, HistorySettings, HistoryTables
+from coord.core.history.state import Erasure, HistorySettings, HistoryTables, history_tables
 from coord.history.capture import Capture
 from coord.history.catalog import Gap
 from coord.history.store import ERRORS, Batch, Store, Usage
@@ -66,7 +66,7 @@ class History(Part):
     @property
     def tables(self) -> HistoryTables:
         """The replicated part of the history."""
-        return self._machine.state.task_tables.history
+        return history_tables(self._machine.state)
 
     @property
     def value_bytes(self) -> int:

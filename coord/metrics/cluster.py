@@ -7,6 +7,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.backups.state import backups_of
+from coord.core.boards.state import board_store
 from coord.core.locks.state import BARRIER, GROUP, PLAIN
 from coord.core.schedules.state import MISSED, SKIPPED, STARTED, schedule_tables
 from coord.core.tasks.extensions import REASONS
@@ -98,22 +99,22 @@ CLUSTER: Final[tuple[Family, ...]] = (
     Gauge(
         "coord_boards",
         "Boards that have keys, named or of workflows.",
-        lambda node: len(node.state.task_tables.boards.boards),
+        lambda node: len(board_store(node.state).boards),
     ),
     Gauge(
         "coord_board_keys",
         "Keys on all boards.",
-        lambda node: len(node.state.task_tables.boards.entries),
+        lambda node: len(board_store(node.state).entries),
     ),
     Gauge(
         "coord_board_bytes",
         "The size of all board entries, without values of more than 1 MiB.",
-        lambda node: node.state.task_tables.boards.size,
+        lambda node: board_store(node.state).size,
     ),
     Gauge(
         "coord_board_watches",
         "Keys of boards that tasks are waiting for, counted once for each wait.",
-        lambda node: len(node.state.task_tables.boards.watches),
+        lambda node: len(board_store(node.state).watches),
     ),
     Gauge(
         "coord_locks_held",

@@ -7,12 +7,12 @@ from typing import Final
 
 from coord.core.base.names import Name
 from coord.core.explain.blockers import MAX_WORKERS_SEEN
+from coord.core.explain.queues import QueueStats, queue_stats
 from coord.core.scheduling.limits.keys import obstacles_of
 from coord.core.scheduling.queries import CLOSED, limit_info, moment
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.parking import parked_count, parked_keys
-from coord.core.tasks.queries import QueueStats, queue_stats
 from coord.core.tasks.queues.indexes import WAIT_BOUNDS_MS
 from coord.core.tasks.transitions import drop_outdated_arrivals
 from coord.core.workflows.state.records import TERMINAL, WorkflowState

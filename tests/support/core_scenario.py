@@ -32,6 +32,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Event, EventKind, RequestId
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.cluster.hold import RESTORED, HoldEvent
+from coord.core.explain.queues import QueueInfo, list_queues
 from coord.core.explain.task import explain_task
 from coord.core.invariants import check_delta, check_state, mark
 from coord.core.journal.commands import JournalWritten, Written
@@ -50,14 +51,7 @@ from coord.core.tasks.attempts.leases import ItemOutcome
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.reports import ItemOutcomes
 from coord.core.tasks.lifecycle.admitting import Submitted
-from coord.core.tasks.queries import (
-    QueueInfo,
-    TaskPage,
-    claimable,
-    get_task,
-    list_queues,
-    list_tasks,
-)
+from coord.core.tasks.queries import TaskPage, claimable, get_task, list_tasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.state.records import WorkflowEvent

@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.paging import Step
 from coord.core.base.values import size_of
-from coord.core.boards.state import board_tables
+from coord.core.boards.state import board_store, board_tables
 from coord.core.boards.store import Entry, Scope
 from coord.core.scheduling.blockers import Blocker
 from coord.core.state import State
@@ -24,7 +24,7 @@ def value_size(state: State, entry: Entry) -> int:
 
 def key_step(state: State, scope: Scope, prefix: str, count: int, after: str) -> Step:
     """Return the next keys of a board that have a prefix."""
-    store = state.task_tables.boards
+    store = board_store(state)
     board = store.boards.get(scope)
     if board is None:
         return Step((), after, True)
@@ -36,7 +36,7 @@ def key_step(state: State, scope: Scope, prefix: str, count: int, after: str) ->
 def name_step(state: State, namespace: str, prefix: str, count: int, after: str) -> Step:
     """Return the next names of boards that have a prefix."""
     first = (namespace, 0, max(prefix, after + "\0" if after else ""))
-    some = islice(state.task_tables.boards.boards.keys_between(first, (namespace, 1, "")), count)
+    some = islice(board_store(state).boards.keys_between(first, (namespace, 1, "")), count)
     return _step([name for _, _, name in some if name.startswith(prefix)], count, after)
 
 
@@ -46,7 +46,7 @@ def _step(found: list[str], count: int, after: str) -> Step:
 
 def awaited_key(state: State, task_id: str, signal: str) -> Blocker | None:
     """Return the key that a task waits for with a signal, or None if that is not of a watch."""
-    at = state.task_tables.boards.watching.get(serial_of(task_id), {}).get(signal)
+    at = board_store(state).watching.get(serial_of(task_id), {}).get(signal)
     if at is None:
         return None
     _, serial, name, key, _ = at

@@ -34,7 +34,7 @@ class BoardTables:
         self.flows = flows
         self.journals: JournalTables = flows.journals
         self.tasks: TaskTables = flows.tasks
-        self.store: BoardStore = flows.tasks.boards
+        self.store = BoardStore(self.tasks.blobs, self.tasks.other_bytes)
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
@@ -47,14 +47,21 @@ class BoardTables:
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> BoardTables:
-    """Return the tables for the tasks and workflows that were made before."""
-    return BoardTables(parts["workflows"])
+    """Return empty tables, and register the hooks that tasks and workflows call."""
+    tables = BoardTables(parts["workflows"])
+    tables.tasks.boards = tables.store
+    return tables
 
 
 def board_tables(state: State) -> BoardTables:
     """Return the tables of a state."""
     tables: BoardTables = state.parts["boards"]
     return tables
+
+
+def board_store(state: State) -> BoardStore:
+    """Return the boards of a state."""
+    return board_tables(state).store
 
 
 def tables_size(tables: BoardTables) -> int:

@@ -22,7 +22,6 @@ from coord.core.blobs.store import BlobStore
 
 BOARDS_LEVEL: Final = 8
 BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
-BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`
 ALL_KEYS: Final = ""
 ENTRY_US: Final = 8  # the cost of copying an entry
 
@@ -206,8 +205,27 @@ class BoardStore:
         """Return the board of the workflow with this serial, if it has keys."""
         return self.boards.get((namespace, workflow, ""))
 
-    def copy(self, ctx: Context, source: Board, workflow: int) -> None:
-        """Give a new workflow the entries of a board, with their versions and authors."""
+    def entry_bytes(self, namespace: str, workflow: int) -> int:
+        """Return the bytes of the entries on a workflow's board."""
+        board = self.of_workflow(namespace, workflow)
+        return 0 if board is None else board.size
+
+    def total_bytes(self, namespace: str, workflow: int) -> int:
+        """Return `entry_bytes` plus the bytes of the board's large values."""
+        board = self.of_workflow(namespace, workflow)
+        if board is None:
+            return 0
+        entries = self.entries.records(self.keys_of(board.serial, board.keys))
+        return board.size + sum([self._blobs.size_of_content(one.content) for one in entries])
+
+    def copy_us(self, namespace: str, workflow: int) -> int:
+        """Return the cost of copying a workflow's board."""
+        board = self.of_workflow(namespace, workflow)
+        return 0 if board is None else board.keys * ENTRY_US
+
+    def copy(self, ctx: Context, original: int, workflow: int) -> None:
+        """Give a new workflow the entries of another, with their versions and authors."""
+        source = self.boards[ctx.namespace, original, ""]
         board = Board(ctx.next_revision(), source.mod_revision, source.written_wall_ms)
         self.boards.insert((ctx.namespace, workflow, ""), board)
         for at in self.keys_of(source.serial, source.keys):
@@ -215,6 +233,10 @@ class BoardStore:
             ctx.refs.hold(ctx.namespace, entry.value)
             self.entries.insert((board.serial, at[1]), entry)
             self.count(ctx.namespace, board, at[1], entry, 1)
+
+    def has_dropped(self) -> bool:
+        """Return whether `collect` has work."""
+        return self.dropped.size > 0
 
     def collect(self, ctx: Context, at_most: int) -> int:
         """Remove the next entries of dropped boards, and return their number."""

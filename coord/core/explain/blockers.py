@@ -35,6 +35,7 @@ from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.queries import moment
 from coord.core.scheduling.state import SchedulingTables
+from coord.core.sessions.holdings import TASK
 from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import held_by
 from coord.core.state import State
@@ -42,7 +43,7 @@ from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_f
 from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import line_of_task
-from coord.core.tasks.records import TASK, Task, task_id_of
+from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.transitions import pinned_until_ms
 
 ON_HOLD: Final[tuple[str, str]] = ("CLUSTER_ON_HOLD", "the cluster is on hold after a restore")

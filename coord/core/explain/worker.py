@@ -35,10 +35,11 @@ from coord.core.scheduling.placement import (
 )
 from coord.core.scheduling.queries import WorkerInfo, get_worker, moment
 from coord.core.scheduling.state import SchedulingTables
+from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.records import TASK, serial_of_rank, task_id_of
+from coord.core.tasks.records import serial_of_rank, task_id_of
 
 _MAX_CLASSES_SEEN: Final = 4_096  # of all queues together
 _MAX_BLOCKERS: Final = 20  # of each queue

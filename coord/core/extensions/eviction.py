@@ -62,7 +62,7 @@ def _clean_up(ctx: Context, tables: ChildTables, left: int) -> int:
             left -= 1
         elif tasks.left_journals_size:
             left -= max(1, remove_left_journals(ctx, tables.flows.journals, left))
-        elif tasks.boards.dropped.size:
+        elif tasks.boards.has_dropped():
             left -= max(1, tasks.boards.collect(ctx, left))
         elif len(tasks.blobs.left_owners) or len(tasks.blobs.unused):
             left -= max(1, tasks.blobs.collect(ctx, left))

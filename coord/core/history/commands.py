@@ -19,12 +19,14 @@ from coord.core.history.state import (
     HISTORY_LEVEL,
     Erasure,
     HistoryTables,
+    history_tables,
     rebuild,
     tables_size,
 )
 from coord.core.state import State
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.tables import TaskTables
 
 _MIN_RETENTION_MS: Final = 1_000
 _MAX_BUDGET_BYTES: Final = 1 << 53
@@ -173,8 +175,10 @@ ERASE_RUNS: Final = CommandSpec(
 
 
 def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> HistoryTables:
-    """The tasks domain makes them, because deleting a queue adds an erasure."""
-    tables: HistoryTables = parts["tasks"].history
+    """Return empty tables, and register them for the deletions of queues."""
+    tasks: TaskTables = parts["tasks"]
+    tables = HistoryTables(parts["cluster"])
+    tasks.history = tables
     return tables
 
 
@@ -185,7 +189,7 @@ def _level_raised(ctx: Context, tables: HistoryTables, before: int) -> None:
 
 
 def _check(state: State) -> None:
-    tables = state.task_tables.history
+    tables = history_tables(state)
     is_unused = not (tables.rows.size or tables.excluded.size or tables.erasures.size)
     invariant(state.level >= HISTORY_LEVEL or is_unused, "the history needs its level")
     invariant(tables.erasures.rank(tables.settings.horizon + 1) == 0, "erasures follow the horizon")

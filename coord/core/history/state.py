@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.state import State
 
 HISTORY_LEVEL: Final = 8
 _KEY: Final = 0
@@ -96,6 +97,16 @@ class HistoryTables:
             is_full = erasures.size > ctx.limits.max_history_erasures
             if is_full or erasures[next(iter(erasures))].wall_ms < expired_ms:
                 self.put(self.settings._replace(horizon=erasures.pop_first()[0]))
+
+    def queue_deleted(self, ctx: Context, queue: str) -> None:
+        """Order the erasure of a queue's recorded runs."""
+        self.erase(ctx, Erasure(ctx.namespace, queue=queue))
+
+
+def history_tables(state: State) -> HistoryTables:
+    """Return the tables of a state."""
+    tables: HistoryTables = state.parts["history"]
+    return tables
 
 
 def rebuild(ctx: Context, tables: HistoryTables) -> None:

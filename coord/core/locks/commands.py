@@ -37,11 +37,9 @@ from coord.core.locks.invariants import check, check_step, mark
 from coord.core.locks.state import (
     BARRIER,
     KINDS,
-    LOCK,
     LOCK_TIMER,
     LOCK_WAIT,
     SEMAPHORE,
-    SHARE,
     SHARE_TIMER,
     WAIT_TIMER,
     Lock,
@@ -79,6 +77,7 @@ from coord.core.locks.transitions import (
     settle_lock,
     settle_token,
 )
+from coord.core.sessions.holdings import LOCK, SHARE
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 

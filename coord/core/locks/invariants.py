@@ -8,10 +8,8 @@ from coord.core.locks.state import (
     BARRIER,
     ELECTION,
     KINDS,
-    LOCK,
     LOCK_TIMER,
     LOCK_WAIT,
-    SHARE,
     SHARE_TIMER,
     WAIT_TIMER,
     grant_of,
@@ -21,6 +19,7 @@ from coord.core.locks.state import (
     waiters_of,
 )
 from coord.core.locks.transitions import fits
+from coord.core.sessions.holdings import LOCK, SHARE
 from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
 

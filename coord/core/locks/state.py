@@ -18,8 +18,6 @@ SHARE_TIMER: Final = 340  # ident: (name, token)
 
 # Waits are released before locks: a lock must not pass to another holder of the same session.
 LOCK_WAIT: Final = 1  # key: (lock name, ticket)
-LOCK: Final = 2  # key: lock name
-SHARE: Final = 340  # key: (name, token)
 
 PLAIN: Final = "lock"
 SEMAPHORE: Final = "semaphore"

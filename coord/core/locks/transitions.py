@@ -26,10 +26,8 @@ from coord.core.base.request import EventKind
 from coord.core.locks.state import (
     BARRIER,
     ELECTION,
-    LOCK,
     LOCK_TIMER,
     LOCK_WAIT,
-    SHARE,
     SHARE_TIMER,
     WAIT_TIMER,
     Lock,
@@ -42,6 +40,7 @@ from coord.core.locks.state import (
     waiter_count,
     waiters_of,
 )
+from coord.core.sessions.holdings import LOCK, SHARE
 from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import SessionEnd, known_session
 

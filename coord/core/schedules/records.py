@@ -15,7 +15,6 @@ from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
 
-SCHEDULES_LEVEL: Final = 8
 MAX_TIME_MS: Final = 250_000_000_000_000  # before the year 9900, so that calendars can hold it
 NEVER: Final = 1 << 62
 _SCHEDULE_BYTES: Final = 900

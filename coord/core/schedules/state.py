@@ -15,7 +15,6 @@ from coord.core.base.table import GivenRow, Row, Table
 from coord.core.schedules.errors import run_is_open
 from coord.core.schedules.records import (
     NEVER,
-    SCHEDULES_LEVEL,
     Overlap,
     Run,
     Schedule,
@@ -23,6 +22,7 @@ from coord.core.schedules.records import (
     encode_schedule,
 )
 from coord.core.state import State
+from coord.core.tasks.labels import SCHEDULES_LEVEL
 from coord.core.tasks.overlap import ScheduledRun
 from coord.core.tasks.records import task_id_of
 from coord.core.workflows.lifecycle.transitions import has_pending_handlers

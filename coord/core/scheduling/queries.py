@@ -14,9 +14,9 @@ from coord.core.scheduling.limits import budgets, keys
 from coord.core.scheduling.limits.breakers import Breaker
 from coord.core.scheduling.limits.limits import Limit, Moment, Obstacle
 from coord.core.scheduling.state import SchedulingTables
+from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import WORKER_KIND, held_by
 from coord.core.state import State
-from coord.core.tasks.records import TASK
 
 CLOSED: Final = "closed"
 OPEN: Final = "open"

@@ -7,10 +7,9 @@ from typing import Any, NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.request import Labels
-from coord.core.locks.state import LOCK, SHARE
+from coord.core.sessions.holdings import LOCK, SHARE, TASK
 from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
-from coord.core.tasks.records import TASK
 
 
 class SessionInfo(NamedTuple):

@@ -10,6 +10,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
 from coord.core.domain import Chore, Domain, Holding, Retention, Steps, ValueTable
+from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import tables_size
 from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
 from coord.core.tasks.commands import claim, limits, match, queues, reports, submit
@@ -18,7 +19,7 @@ from coord.core.tasks.invariants import check, check_step, mark
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.queues.chores import go_on, has_chores
 from coord.core.tasks.rebuilding import rebuild
-from coord.core.tasks.records import TASK, TASK_TIMER, Task
+from coord.core.tasks.records import TASK_TIMER, Task
 from coord.core.tasks.retention import forget_due, retention_timers
 from coord.core.tasks.tables import TaskTables, make_tables
 

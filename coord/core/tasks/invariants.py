@@ -10,9 +10,11 @@ from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.values import Value, same_content
 from coord.core.scheduling.backlog import PLAIN_LANE, Backlog
 from coord.core.scheduling.lanes import MAJOR_SHIFT, SchedulingClass
+from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact, task_size, tombstone_size
+from coord.core.tasks.attempts.invariants import check_reservations
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, attempts_allowed
 from coord.core.tasks.parking import is_kept_from_workers
@@ -21,7 +23,7 @@ from coord.core.tasks.queues.quota import kept_tasks, taken_by_tasks
 from coord.core.tasks.queues.ranks import is_in_views, rank_of
 from coord.core.tasks.queues.records import Queue, Retained
 from coord.core.tasks.queues.turns import blocks_key, is_in_line, line_name
-from coord.core.tasks.records import RETENTION_TIMER, TASK, TASK_TIMER, Task
+from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, Task
 from coord.core.tasks.retention import kept_ms, purged_at_ms, stone_ends_ms
 from coord.core.tasks.states import REACHABLE, TaskState
 from coord.core.tasks.transitions import keeps_key
@@ -29,6 +31,7 @@ from coord.core.tasks.transitions import keeps_key
 
 def check(state: State) -> None:
     """Check the invariants. Raises InvariantViolation."""
+    check_reservations(state)
     for task in state.tasks.values():
         _check_task(state, task)
         _check_lease(state, task)

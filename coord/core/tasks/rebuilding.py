@@ -13,6 +13,7 @@ from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.keys import hold_restored
 from coord.core.scheduling.needs import Needs, with_costs
+from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import known_session
 from coord.core.tasks.accounting import add_size, is_compact, resize, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for, reserved_limits
@@ -20,7 +21,7 @@ from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.quota import count_namespaces
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_in_line, line_name
-from coord.core.tasks.records import TASK, Task
+from coord.core.tasks.records import Task
 from coord.core.tasks.retention import arm_line, line_of
 from coord.core.tasks.states import CLAIMED, FINISHED, READY, TaskState
 from coord.core.tasks.tables import TaskTables

@@ -1,9 +1,10 @@
-"""The interface through which a node's run history sees what the state is about to drop."""
+"""The interfaces through which the run history sees what the state is about to drop."""
 
 from __future__ import annotations
 
 from typing import Protocol
 
+from coord.core.base.context import Context
 from coord.core.tasks.records import Lease, Task
 
 
@@ -25,4 +26,12 @@ class Recorder(Protocol):
 
     def task_finished(self, task: Task) -> None:
         """A task has entered a final state, and still has its payload."""
+        ...
+
+
+class History(Protocol):
+    """The replicated part of the run history, which `coord.core.history` registers."""
+
+    def queue_deleted(self, ctx: Context, queue: str) -> None:
+        """Order the erasure of a queue's recorded runs."""
         ...

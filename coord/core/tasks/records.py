@@ -20,7 +20,6 @@ from coord.core.tasks.states import FINISHED, TaskState
 
 TASK_TIMER: Final = 4  # ident: serial
 RETENTION_TIMER: Final = 5  # ident: (queue name, retention_ms); among `TaskTables.retention_timers`
-TASK: Final = 3  # the kind of key that a session holds; key: serial
 
 VALUE_COLUMNS: Final[tuple[int, ...]] = (2, 19, 21)  # of a row: payload, checkpoint and result
 

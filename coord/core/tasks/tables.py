@@ -13,11 +13,10 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
-from coord.core.boards.store import BoardStore
-from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
+from coord.core.tasks.boards import Boards
 from coord.core.tasks.cache.state import ResultCache
 from coord.core.tasks.declared.state import Declarations
 from coord.core.tasks.extensions import Extensions
@@ -46,7 +45,7 @@ from coord.core.tasks.queues.records import (
     encode_retries,
     encode_tombstone,
 )
-from coord.core.tasks.recorder import Recorder
+from coord.core.tasks.recorder import History, Recorder
 from coord.core.tasks.records import VALUE_COLUMNS, Task, decode_task, encode_task, serial_of
 
 T = TypeVar("T")
@@ -124,10 +123,9 @@ class TaskTables:
         )
         self.declared = Declarations()  # `coord.core.tasks.declared` lists its tables
         self.family = Family()  # `coord.core.children` lists its tables
-        self.blobs = BlobStore()  # and `coord.core.blobs` these
+        self.blobs = BlobStore()  # and `coord.core.attachments` these
         self.extensions = Extensions()  # and `coord.core.extensions` these
         self.cache = ResultCache()  # and `coord.core.cache` these
-        self.history = HistoryTables(settings)  # and `coord.core.history` these
         self.recorder: Recorder | None = None  # set by a node, and not part of the state
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
@@ -142,10 +140,11 @@ class TaskTables:
         # Forgotten tasks whose journals `coord.core.journal` has not removed yet.
         self.left_journals: SortedKeys[int] = SortedKeys()
         self.left_journals_size = 0  # bytes
-        self.boards = BoardStore(self.blobs, self.other_bytes)  # `coord.core.boards` lists these
         self._shared: dict[Any, Any] = {}
-        # What evaluates workflows. It registers itself, and no task needs it before that.
+        # ---- hooks, which higher domains register when their tables are created
         self.flows: Flows
+        self.boards: Boards
+        self.history: History
         self.schedules: Schedules
 
     def tables(self) -> list[Table[Any, Any]]:

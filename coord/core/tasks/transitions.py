@@ -18,6 +18,7 @@ from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, with_costs, with_rejections
+from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
@@ -26,7 +27,6 @@ from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key
 from coord.core.tasks.records import (
-    TASK,
     TASK_TIMER,
     UNKNOWN_ATTEMPT,
     LastAttempt,

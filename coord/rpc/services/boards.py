@@ -16,7 +16,7 @@ from coord.core.base.values import Read
 from coord.core.blobs.errors import blob_changed
 from coord.core.boards import queries
 from coord.core.boards.scopes import READS, find_scope, validate_scope
-from coord.core.boards.state import board_tables
+from coord.core.boards.state import board_store, board_tables
 from coord.core.boards.store import ALL_KEYS, BOARDS_LEVEL, BoardEvent, Entry, Scope, subject_of
 from coord.core.state import State
 from coord.core.tasks.queries import check_held
@@ -71,7 +71,7 @@ class BoardService:
 
         def show(read: Read) -> bytes:
             state, key = backend.state, request.key
-            entry = state.task_tables.boards.entry(self._scope(call, request), key)
+            entry = board_store(state).entry(self._scope(call, request), key)
             shown = None if entry is None else _message(state, key, entry, read)
             return backend.show(pb.GetBoardEntryResponse(entry=shown))
 
@@ -82,7 +82,7 @@ class BoardService:
         request, backend = call.parse(pb.WaitBoardEntryRequest), self._backend
         _validate(request)
         until = backend.wait_until(call, request.wait_ms)
-        boards = (await backend.newest()).task_tables.boards
+        boards = board_store(await backend.newest())
         scope, key = self._scope(call, request), request.key
         if boards.version(scope, key) == request.version:
             changes = [
@@ -90,7 +90,7 @@ class BoardService:
             ]
             with backend.parked(call), backend.watches.watch(changes) as watch:
                 await watch.wait(until - asyncio.get_running_loop().time())
-        version = backend.state.task_tables.boards.version(scope, key)
+        version = board_store(backend.state).version(scope, key)
         return backend.show(pb.WaitBoardEntryResponse(version=version))
 
     async def read_chunk(self, call: Call) -> bytes:
@@ -98,7 +98,7 @@ class BoardService:
         request, backend = call.parse(pb.ReadBoardChunkRequest), self._backend
         _validate(request)
         state = await backend.read(call, answer_bytes=_CHUNK_BYTES)
-        entry = state.task_tables.boards.entry(self._scope(call, request), request.key)
+        entry = board_store(state).entry(self._scope(call, request), request.key)
         if entry is None or entry.version != request.version:
             checked(blob_changed(request.key))
         chunk = None if entry is None else chunk_of(state, entry.content, request.chunk)
@@ -116,7 +116,7 @@ class BoardService:
         scope, reader = self._scope(call, request), ValueReader(backend.values, call)
 
         def show(key: str) -> pb.BoardEntry:
-            entry = backend.state.task_tables.boards.entry(scope, key)
+            entry = board_store(backend.state).entry(scope, key)
             assert entry is not None
             return _message(backend.state, key, entry, None if request.omit_values else reader.read)
 
@@ -137,7 +137,7 @@ class BoardService:
         state, namespace = await backend.read(call, answer_bytes=MAX_PAGE_BYTES), call.namespace
 
         def show(name: str) -> pb.BoardInfo:
-            one = backend.state.task_tables.boards.boards[namespace, 0, name]
+            one = board_store(backend.state).boards[namespace, 0, name]
             written_ms = one.written_wall_ms
             return pb.BoardInfo(name=name, keys=one.keys, size=one.size, written_unix_ms=written_ms)
 

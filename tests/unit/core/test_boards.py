@@ -11,6 +11,7 @@ from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.boards.commands import WriteBoard
+from coord.core.boards.state import board_store
 from coord.core.boards.watches import WatchBoard
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.invariants import check_state
@@ -29,7 +30,7 @@ class World:
 
     def __init__(self) -> None:
         self.machine, self.session = Machine(limits=SMALL), 0
-        self.store = self.machine.state.task_tables.boards
+        self.store = board_store(self.machine.state)
         self.do(RaiseLevel(HIGHEST_LEVEL))
         self.session = self.do(OpenSession(60_000, b"n"))[0].session_id
         self.do(SubmitTasks([TaskSpec("q", b"")]))

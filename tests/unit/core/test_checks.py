@@ -14,16 +14,17 @@ from coord.core.batch import Batch, Request
 from coord.core.domain import Domain
 from coord.core.invariants import check_delta, check_state, mark
 from coord.core.locks.commands import LOCKS, AcquireLock
-from coord.core.locks.state import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
+from coord.core.locks.state import LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
+from coord.core.sessions.holdings import LOCK, TASK
 from coord.core.sessions.state import SESSION_TIMER
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.domain import TASKS
-from coord.core.tasks.records import TASK, TASK_TIMER
+from coord.core.tasks.records import TASK_TIMER
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine

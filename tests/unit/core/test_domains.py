@@ -22,7 +22,7 @@ from coord.core.domain import CommandSpec, Domain, Holding
 from coord.core.domains import DOMAINS
 from coord.core.locks.state import LOCK_TIMER
 from coord.core.registry import DomainError, Registry
-from coord.core.tasks.records import TASK
+from coord.core.sessions.holdings import TASK
 
 
 @dataclass(slots=True)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from coord.core.explain.blockers import MAX_WORKERS_SEEN
+from coord.core.explain.queues import list_queues
 from coord.core.explain.task import Explanation, explain_task
 from coord.core.explain.worker import WorkerExplanation, explain_worker
 from coord.core.scheduling.commands import DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Needs
 from coord.core.tasks.commands.queues import PauseQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
-from coord.core.tasks.queries import list_queues
 from tests.support.scheduling_world import SchedulingWorld, needs
 
 

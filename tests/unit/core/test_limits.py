@@ -23,6 +23,7 @@ from coord.core.boards.watches import WatchBoard
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import validate
 from coord.core.history.commands import EraseRuns
+from coord.core.history.state import history_tables
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState, entry_size
 from coord.core.kv.lease_commands import GrantLease
@@ -421,7 +422,7 @@ def abandoned_upload() -> None:
 
 def history_erasures() -> None:
     world = World("max_history_erasures")
-    history = world.state.task_tables.history
+    history = history_tables(world.state)
     first, *_ = world.do(*[EraseRuns("t1")] * SMALL)
     assert (len(history.erasures), history.settings.horizon) == (SMALL, 0)
     world.do(EraseRuns("t1"))

@@ -16,6 +16,7 @@ from coord.core.base.request import RequestId
 from coord.core.base.table import SnapshotFormatError
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.digest import Digester
+from coord.core.explain.queues import list_queues
 from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
@@ -24,7 +25,7 @@ from coord.core.snapshot import FORMAT, LEVEL_FORMAT
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.queues import RedriveQueue
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
-from coord.core.tasks.queries import list_queues, list_tasks
+from coord.core.tasks.queries import list_tasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows, read_view

@@ -8,6 +8,7 @@ import pytest
 
 from coord.core.base.names import in_default
 from coord.core.base.refusal import Reason
+from coord.core.explain.queues import list_queues
 from coord.core.invariants import check_state
 from coord.core.scheduling.policies import OrderPolicy, place_of_speed
 from coord.core.scheduling.tenants import FairnessCharge
@@ -15,7 +16,7 @@ from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.queues import DeleteQueue, SetQueue
 from coord.core.tasks.commands.reports import ReleaseItem, ReleaseTasks
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
-from coord.core.tasks.queries import get_task, list_queues
+from coord.core.tasks.queries import get_task
 from coord.core.tasks.spec import TaskSpec
 from tests.support.ordered_queue import FEW, OrderedQueue
 

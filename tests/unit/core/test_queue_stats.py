@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
+from coord.core.explain.queues import QueueStats, queue_stats
 from coord.core.scheduling.commands import SetLimit
 from coord.core.tasks.commands.queues import PauseQueue
-from coord.core.tasks.queries import QueueStats, queue_stats
 from coord.core.tasks.queues.indexes import SLICE_MS, WINDOW_MS, StartTimes, quantile_ms
 from tests.support.scheduling_world import SchedulingWorld, needs
 

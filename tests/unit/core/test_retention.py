@@ -12,6 +12,7 @@ from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.explain.queues import list_queues
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
@@ -19,7 +20,6 @@ from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.queues import DeleteQueue, QueueDeleted
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.queries import list_queues
 from coord.core.tasks.retention import RESULT_MS
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState

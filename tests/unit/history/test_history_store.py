@@ -12,7 +12,7 @@ from coord.core.base.values import key_of
 from coord.core.batch import Batch as Entry
 from coord.core.batch import Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.history.state import Erasure, HistorySettings
+from coord.core.history.state import Erasure, HistorySettings, history_tables
 from coord.core.journal.state import Entry as Step
 from coord.core.machine import Machine
 from coord.core.tasks.commands.queues import SetQueue
@@ -203,7 +203,7 @@ def test_only_a_new_cluster_starts_with_the_history_enabled(commands: list, enab
     machine = Machine()
     for command in commands:
         machine.apply(Entry(1, 1, [Request(command)]))
-    assert machine.state.task_tables.history.settings.enabled is enabled
+    assert history_tables(machine.state).settings.enabled is enabled
 
 
 @pytest.mark.parametrize(

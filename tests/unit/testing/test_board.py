@@ -28,6 +28,7 @@ from coord.client import (
 )
 from coord.client.boards.requests import Write
 from coord.client.journal_types import JournalCall
+from coord.core.boards.state import board_store
 from coord.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.blobs import assert_no_blobs, checked_state
@@ -71,7 +72,7 @@ async def await_key(ctx: Context, key: str = "go", after: int = 0, ms: int | Non
 
 
 def rows(cluster: LocalCluster) -> list[int]:
-    return [len(table) for table in checked_state(cluster).task_tables.boards.tables()]
+    return [len(table) for table in board_store(checked_state(cluster)).tables()]
 
 
 async def test_concurrent_updates_all_apply_and_record_their_author(cluster: LocalCluster) -> None:

@@ -26,6 +26,7 @@ from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.picking import Picker
 from coord.core.scheduling.policies import Seat, Turns, choose, settle_turns, takes_turns, weight_of
 from coord.core.sessions.dedupe import find_reply, keep_reply
+from coord.core.sessions.holdings import TASK
 from coord.core.sessions.liveness import touch
 from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
@@ -44,7 +45,7 @@ from coord.core.tasks.commands.claim import (
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.legacy import CALLER_FIRST_LEVEL, claim_digest
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.records import TASK, serial_of_rank
+from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
 from coord.core.tasks.versioning import late_version, pin_late

@@ -15,7 +15,6 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
 from coord.core.cluster.commands import _MAX_QUOTA
 from coord.core.domain import CommandSpec
-from coord.core.history.state import Erasure
 from coord.core.scheduling.admission import charge_by, set_weights
 from coord.core.scheduling.policies import MAX_SPEED, MAX_SPEEDS, Order, OrderPolicy, Placement
 from coord.core.scheduling.state import forget_turns
@@ -326,7 +325,7 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
         tables.declared.remove_idle(name)
         forget_retries(tables, name)
         forget_turns(tables.scheduling, name)
-        tables.history.erase(ctx, Erasure(ctx.namespace, queue=command.queue))
+        tables.history.queue_deleted(ctx, command.queue)
     return QueueDeleted(deleted, remaining, ctx.revision)
 
 

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.values import Ref, Value, key_of
-from coord.core.boards.store import BOARD_CALL
 from coord.core.journal.state import RESTART_KEY
+from coord.core.tasks.boards import BOARD_CALL
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import MAX_INPUT_RESULTS, Before, Input, input_of_task

@@ -46,11 +46,8 @@ def _needed_until_ms(ctx: Context, tables: FlowTables, workflow: Workflow) -> in
 def workflow_extension(tables: FlowTables, workflow: Workflow, since_ms: int) -> Extension:
     """Return the row for a workflow that would have been purged at `since_ms`."""
     tasks, namespace = tables.tasks, workflow.name[0]
-    board = tasks.boards.of_workflow(namespace, workflow.serial)
     size = tasks.blobs.size_owned_by(workflow.serial)
-    if board is not None:
-        entries = tasks.boards.entries.records(tasks.boards.keys_of(board.serial, board.keys))
-        size += board.size + sum([tasks.blobs.size_of_content(one.content) for one in entries])
+    size += tasks.boards.total_bytes(namespace, workflow.serial)
     return Extension(namespace, "", since_ms, attached_size=size, on_disk=True, scan_ms=since_ms)
 
 

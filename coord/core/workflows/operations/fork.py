@@ -17,7 +17,6 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Ref, same_content, size_of
 from coord.core.blobs.attaching import pass_on
-from coord.core.boards.store import ENTRY_US
 from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
@@ -199,13 +198,13 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     wanted = definition_here(ctx, tables, command.definition) if command.definition else stored
     if isinstance(wanted, Rejected):
         return wanted
-    board = tables.tasks.boards.of_workflow(ctx.namespace, source.serial)
+    board_bytes = tables.tasks.boards.entry_bytes(ctx.namespace, source.serial)
     refused = (
         _check_request(tables, source, wanted, command)
         or check_overlap(tables, source, ctx.level)
         or check_workflow_room(ctx, tables)
         or check_tasks(ctx, tables, wanted)
-        or (None if board is None else check_room(ctx, tables.tasks, 0, board.size))
+        or (check_room(ctx, tables.tasks, 0, board_bytes) if board_bytes else None)
     )
     if refused is not None:
         return refused
@@ -235,8 +234,8 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
         _put_node(ctx, tables, fork, graph.places[name], one)
     pass_on(tables.tasks.blobs, source.serial, fork.serial, (fork.input, fork.parts, inherited))
     _copy_signals(ctx, tables, source, fork, inherited)
-    if board is not None:
-        tables.tasks.boards.copy(ctx, board, fork.serial)
+    if board_bytes:
+        tables.tasks.boards.copy(ctx, source.serial, fork.serial)
     promise_tasks(tables, fork, tasks)
     _take_over_key(ctx, tables, source, fork)
     ctx.steps_left -= len(inherited)
@@ -245,10 +244,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
 
 def _cost(state: State, namespace: str, command: ForkWorkflow) -> int:
     source = find_workflow(flow_tables(state), namespace, command.id)
-    board = (
-        None if source is None else state.task_tables.boards.of_workflow(namespace, source.serial)
-    )
-    copying = 0 if board is None else board.keys * ENTRY_US
+    copying = 0 if source is None else state.task_tables.boards.copy_us(namespace, source.serial)
     return whole_graph_cost(state, namespace, command) + copying
 
 

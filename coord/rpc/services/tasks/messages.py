@@ -9,8 +9,9 @@ from coord.codec.scheduling import needs_message
 from coord.codec.tasks.commands import show_gang
 from coord.codec.workflows.inputs import show_place
 from coord.core.base.limits import LIMITS
+from coord.core.explain.queues import QueueInfo
 from coord.core.explain.relatives import Relatives
-from coord.core.tasks.queries import QueueInfo, TaskInfo
+from coord.core.tasks.queries import TaskInfo
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import task_pb2 as pb

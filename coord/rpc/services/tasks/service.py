@@ -13,13 +13,14 @@ from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import size_of
+from coord.core.explain import queues
 from coord.core.explain.relatives import relatives_of
 from coord.core.explain.task import explain_task
 from coord.core.tasks import queries
 from coord.core.tasks.commands.claim import claim_size
 from coord.core.tasks.commands.reports import HeartbeatTasks
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.queries import queue_stats, queue_step, task_step
+from coord.core.tasks.queries import queue_step, task_step
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.states import TaskState
 from coord.pb import task_pb2 as pb
@@ -192,7 +193,7 @@ class TaskService:
         request = call.parse(pb.QueueStatsRequest)
         state = await self._backend.read(call)
         found = checked(
-            queue_stats(state, request.queue, self._backend.clock.now_ms(), call.namespace)
+            queues.queue_stats(state, request.queue, self._backend.clock.now_ms(), call.namespace)
         )
         return self._backend.show(pb.QueueStatsResponse(**found._asdict()))
 
@@ -203,13 +204,13 @@ class TaskService:
         state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES)
         if request.queue:
             found = checked(
-                queries.list_queues(state, request.queue, backend.clock.now_ms(), namespace)
+                queues.list_queues(state, request.queue, backend.clock.now_ms(), namespace)
             )
             return backend.show(pb.ListQueuesResponse(queues=[queue_info(one) for one in found]))
 
         def show(name: str) -> pb.QueueInfo:
             queue = backend.state.queues[namespace, name]
-            return queue_info(queries.queue_info(backend.state, queue, backend.clock.now_ms()))
+            return queue_info(queues.queue_info(backend.state, queue, backend.clock.now_ms()))
 
         page = await page_of(
             lambda count, behind: queue_step(backend.state, count, behind, namespace),

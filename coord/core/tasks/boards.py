@@ -1,0 +1,61 @@
+"""The interface through which tasks and workflows reach boards.
+
+`coord.core.boards` registers its implementation."""
+
+from __future__ import annotations
+
+from typing import Any, Final, Protocol
+
+from coord.core.base.context import Context
+
+BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`
+
+
+class Boards(Protocol):
+    """What boards do when runs end, resume, fork or are purged. Runs are given by their serials."""
+
+    size: int
+    """The bytes of all entries."""
+
+    watching: dict[int, dict[str, Any]]
+    """The watches by task and signal. If it is empty, the end of a task needs no call."""
+
+    def task_ended(self, task: int) -> None:
+        """Have the watches of a task removed by later log entries."""
+        ...
+
+    def keep_watches(self, task: int) -> None:
+        """Undo `task_ended`."""
+        ...
+
+    def remove_watches(self, task: int) -> None:
+        """Remove the watches of a task immediately."""
+        ...
+
+    def entry_bytes(self, namespace: str, workflow: int) -> int:
+        """Return the bytes of the entries on a workflow's board; 0 only if it has none."""
+        ...
+
+    def total_bytes(self, namespace: str, workflow: int) -> int:
+        """Return `entry_bytes` plus the bytes of the board's large values."""
+        ...
+
+    def copy_us(self, namespace: str, workflow: int) -> int:
+        """Return the cost of copying a workflow's board."""
+        ...
+
+    def copy(self, ctx: Context, original: int, workflow: int) -> None:
+        """Give a new workflow the entries of another, which must have some."""
+        ...
+
+    def workflow_purged(self, ctx: Context, namespace: str, workflow: int) -> None:
+        """Drop the board of a workflow."""
+        ...
+
+    def has_dropped(self) -> bool:
+        """Return whether `collect` has work."""
+        ...
+
+    def collect(self, ctx: Context, at_most: int) -> int:
+        """Remove the next entries of dropped boards, and return their number."""
+        ...
