@@ -92,6 +92,8 @@ class Restarted:
 
     state: bytes
     form: int
+    labels: dict[str, str] | None = None  # an agent's, which come with its `tenant`
+    tenant: str = ""
 
 
 Outcome = Done | Failed | Stopped | Unhandled | Suspended | Restarted

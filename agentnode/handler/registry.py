@@ -51,6 +51,10 @@ class CallForm(Protocol):
         ValueError if the function does not take them."""
 
 
+StateKeys = Callable[[Sequence[object], Mapping[str, object]], tuple[dict[str, str], str]]
+"""Computes an agent's labels and tenant from the arguments of `ctx.restart`."""
+
+
 @dataclass(frozen=True)
 class MailboxHandler:
     """The task that a message to the mailbox `name` or `name/KEY` starts."""
@@ -88,6 +92,7 @@ class Handler:
     aliases: tuple[str, ...] = ()  # additional task types that it handles
     durable_output: bool = False
     source: str = ""  # identifies its source code, if a change to that may park its runs
+    state_keys: StateKeys | None = None
 
     @property
     def parameters(self) -> int:

@@ -17,6 +17,8 @@ import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Protocol
 
+import structlog
+
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import (
     CLUSTER_FULL,
@@ -44,6 +46,7 @@ from agentnode.replay.branches import HANDLER_THREAD
 from agentnode.replay.run import Run
 from agentnode.runners.fingerprint import fingerprint_of
 from coord.client import LockGrant
+from coord.client.mailboxes.types import MAILBOX_LABEL
 
 _EXIT_FORKED = 70
 
@@ -131,16 +134,29 @@ def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outco
         return Unhandled(bounded(str(error)))
     members = list(members_of(error))
     if type(members[0]) is TaskRestarting and len(members) == 1:
-        return _restarted(members[0], handler)
+        return _restarted(members[0], handler, held)
     return from_exception(error, handler.permanent)
 
 
-def _restarted(request: TaskRestarting, handler: Handler) -> Outcome:
+def _restarted(request: TaskRestarting, handler: Handler, held: HeldTask) -> Outcome:
     try:
         state = handler.form.restarted(request.by_position, request.by_name)
     except Exception as error:
         text = f"ctx.restart takes the arguments of {handler.name!r}: {text_of(error)}"
         return Failed(bounded(text), retryable=False)
+    mailbox = held.claim.labels.get(MAILBOX_LABEL)
+    if mailbox and handler.state_keys is not None:
+        try:
+            labels, tenant = handler.state_keys(request.by_position, request.by_name)
+            return Restarted(
+                state.data, int(state.form), {**labels, MAILBOX_LABEL: mailbox}, tenant
+            )
+        except Exception as error:  # the turn has succeeded, so its state must not be lost
+            structlog.get_logger("agentnode.task").warning(
+                "the agent keeps its labels and tenant, because its new state has no valid key",
+                **held.log_fields,
+                error=text_of(error),
+            )
     return Restarted(state.data, int(state.form))
 
 

@@ -135,8 +135,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
             return {"unhandled": [reason, rejected_by, changed]}
         case Suspended(waits_for):
             return {"suspended": waits_for}
-        case Restarted(state, form):
-            return {"restarted": bytes_to_json(state), "form": form}
+        case Restarted(state, form, labels, tenant):
+            return {"restarted": bytes_to_json(state), "form": form, "keys": [labels, tenant]}
         case Stopped():
             return {}
 
@@ -150,7 +150,9 @@ def outcome_from_json(fields: dict[str, Any]) -> Outcome:
     if "failed" in fields:
         return Failed(*fields["failed"])
     if "restarted" in fields:
-        return Restarted(bytes_from_json(fields["restarted"]) or b"", fields["form"])
+        return Restarted(
+            bytes_from_json(fields["restarted"]) or b"", fields["form"], *fields["keys"]
+        )
     if "suspended" in fields:
         return Suspended(fields["suspended"])
     return Unhandled(*fields["unhandled"]) if "unhandled" in fields else Stopped()

@@ -14,6 +14,7 @@ from agentnode.handler.registry import Handler, Registry, checked_aliases, is_as
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R, TaskFunction
+from agentnode.sdk.mailbox_keys import state_keys, with_name_parts
 from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
 from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
@@ -138,7 +139,8 @@ class Agent:
         A message to `support` or `support/KEY` starts the task, unless that mailbox already has an
         unfinished one. The task reads its mailbox with `ctx.receive()`. Its parameters need
         defaults, and `ctx.restart` replaces them. If the task dies or is cancelled, the next one
-        keeps them, and its message becomes a dead letter. The options are those of `task`.
+        keeps them, and its message becomes a dead letter. The options are those of `task`. Labels
+        and `fairness` follow the state, or the name with `key("mailbox.key")`.
         """
         if not isinstance(mailbox, str):
             raise TypeError('write the decorator with a name: @agent.mailbox("support")')
@@ -151,19 +153,19 @@ class Agent:
             )
         if options.get("cache_ms"):
             raise TypeError("an agent cannot have cache_ms: a cached result would receive nothing")
-        task = self.task(
+        task = partial(
+            self.task,
             name=name,
             aliases=aliases,
             permanent=permanent,
             process=process,
             durable_output=durable_output,
-            **options,
         )
 
         def add(function: Callable[..., Any]) -> Any:
             if mailbox in self.registry.mailboxes:
                 raise ValueError(f"two agents are declared for mailbox {mailbox!r}")
-            declared = task(function)
+            declared = task(**with_name_parts(options, function))(function)
             self.registry.mailboxes[mailbox] = declared.as_mailbox_handler(mailbox)
             return declared
 
@@ -303,6 +305,7 @@ class Agent:
             function=function,
             form=signature,
             is_async=awaited,
+            state_keys=state_keys(signature, found),
             timeout_ms=found.get("attempt_timeout_ms", 0),
             permanent=permanent,
             queue=found["queue"],

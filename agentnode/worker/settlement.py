@@ -139,7 +139,10 @@ class Settlement:
             state, form = outcome.state, cast("Any", outcome.form)
             if len(state) > MAX_INLINE_BYTES:
                 state = await self._client.blobs.upload_value(state, task_id=held.claim.task_id)
-            await self._tasks.release(held.claim, restart=Restart(state=state, form=form))
+            wanted = Restart(
+                state=state, form=form, labels=outcome.labels, fairness_key=outcome.tenant
+            )
+            await self._tasks.release(held.claim, restart=wanted)
 
         await self._store_last_checkpoint(held)
         refusal = await _deliver(held, restart)

@@ -743,6 +743,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.ResourceUsage.used_by": "Estimated bytes by kind of data, such as \"tasks\", \"workflows\" and \"keys\".",
     "coord.v1.ResponseHeader": "Identifies the state that a response reflects.",
     "coord.v1.Restart": "Starts a task's handler afresh: its attempts are reset, and its journal is replaced by one entry that holds the handler's new input, followed by the signals that it has not consumed.",
+    "coord.v1.Restart.labels": "For the instance of a mailbox agent: unless this is empty, it and `fairness_key` replace the task's labels and tenant. Both stay with the state.",
     "coord.v1.ResumeClusterResponse.was_on_hold": "False if there was no hold to lift.",
     "coord.v1.RetentionPolicy": "What a queue does when it reaches a quota.",
     "coord.v1.ReturnLimitRequest.charge": "The amount spent from a budget; absent = the cost.",

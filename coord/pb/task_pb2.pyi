@@ -409,12 +409,23 @@ class ReleaseItem(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., rejected_by: _Optional[str] = ..., restart: _Optional[_Union[Restart, _Mapping]] = ...) -> None: ...
 
 class Restart(_message.Message):
-    __slots__ = ("state", "form")
+    __slots__ = ("state", "form", "labels", "fairness_key")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     STATE_FIELD_NUMBER: _ClassVar[int]
     FORM_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    FAIRNESS_KEY_FIELD_NUMBER: _ClassVar[int]
     state: bytes
     form: _task_spec_pb2.PayloadForm
-    def __init__(self, state: _Optional[bytes] = ..., form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ...) -> None: ...
+    labels: _containers.ScalarMap[str, str]
+    fairness_key: str
+    def __init__(self, state: _Optional[bytes] = ..., form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., fairness_key: _Optional[str] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
     __slots__ = ("header", "items")

@@ -1208,11 +1208,13 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
                 task_pb2.ReleaseItem(
                     task_id="t1",
                     fencing_token=2,
-                    restart=task_pb2.Restart(state=b"s", form="PAYLOAD_FORM_SINGLE"),
+                    restart=task_pb2.Restart(
+                        state=b"s", form="PAYLOAD_FORM_SINGLE", labels={"a": "b"}, fairness_key="t"
+                    ),
                 )
             ],
         ),
-        ReleaseTasks([ReleaseItem("t1", 2, restart=Restart(b"s", 1))]),
+        ReleaseTasks([ReleaseItem("t1", 2, restart=Restart(b"s", 1, (("a", "b"),), "t"))]),
     ),
     (
         K.COMPLETE_TASKS,

@@ -186,13 +186,15 @@ def _release(m: task_pb2.ReleaseRequest) -> ReleaseTasks:
                 item.delay_ms,
                 item.reason,
                 item.rejected_by,
-                Restart(item.restart.state, item.restart.form)
-                if item.HasField("restart")
-                else None,
+                _restart(item.restart) if item.HasField("restart") else None,
             )
             for item in m.items
         ]
     )
+
+
+def _restart(m: task_pb2.Restart) -> Restart:
+    return Restart(m.state, m.form, tuple(sorted(m.labels.items())), m.fairness_key)
 
 
 def _redrive(m: task_pb2.RedriveRequest) -> RedriveQueue:

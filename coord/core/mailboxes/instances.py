@@ -5,8 +5,6 @@ state from which its turn began, and the messages of that turn become dead lette
 
 from __future__ import annotations
 
-from typing import Final
-
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.mailboxes.requests import fail_request, short_error
@@ -21,12 +19,11 @@ from coord.core.mailboxes.turns import (
     receipts,
     state_version,
 )
+from coord.core.tasks.labels import FORK_LABEL
 from coord.core.tasks.mail import served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import DEAD
 from coord.core.topics.pending import put_dead
-
-_FORK_LABEL: Final = "forked_from"
 
 
 def agent_of(tables: MailboxTables, name: Name) -> Agent | None:
@@ -66,7 +63,7 @@ def current_version(tables: MailboxTables, name: Name) -> int:
 
 def is_fork(task: Task) -> bool:
     """Return whether a task began as a copy of another."""
-    return _FORK_LABEL in dict(task.labels)
+    return FORK_LABEL in dict(task.labels)
 
 
 def is_outdated(tables: MailboxTables, name: Name, task: Task) -> bool:

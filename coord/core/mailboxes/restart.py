@@ -5,12 +5,11 @@ journal. The input is the journal's first entry, which a fork copies like any ot
 
 from __future__ import annotations
 
-import json
 from collections import deque
 from dataclasses import replace
 from typing import Final
 
-from coord.core.base.bounds import check_bytes, check_range
+from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
@@ -26,13 +25,13 @@ from coord.core.journal.state import (
     add_entry,
     remove_journal,
 )
+from coord.core.mailboxes.identity import origin_of_restart, state_detail
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts.reservations import end_attempt
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
-from coord.core.tasks.lifecycle.origins import Kind, Origin
 from coord.core.tasks.lifecycle.readmitting import readmit
-from coord.core.tasks.mail import REPLY, Restart
+from coord.core.tasks.mail import REPLY, RESTARTED, Restart
 from coord.core.tasks.records import LastAttempt, Lease, Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.tasks.versioning import clear_rejections
@@ -45,7 +44,6 @@ _WAITED: Final = int(EntryState.WAITED)
 _KEPT_IDS: Final = 100  # of consumed signals
 # Followed by a fencing token and the number of a wait's end: the handler did not see that signal.
 UNOBSERVED_KEY: Final = "signal not observed\x1funobserved;"
-_RESTARTED: Final = "the handler has restarted itself"
 # Signals for calls of the old run, which the new one cannot make again.
 _OF_CALLS: Final[tuple[str, ...]] = (TASK_SIGNAL, WORKFLOW_SIGNAL, REPLY, BOARD_SIGNAL)
 
@@ -58,6 +56,8 @@ def restart_task(
     refused = (
         check_bytes("restart.state", state, LIMITS.max_payload_bytes)
         or check_range("restart.form", restart.form, 0, int(PayloadForm.NONE))
+        or check_labels(dict(restart.labels))
+        or validate_name("restart.fairness_key", restart.fairness_key, empty_allowed=True)
         or check_upload(ctx, tasks.blobs, state)
     )
     if refused is not None:
@@ -69,7 +69,7 @@ def restart_task(
     tasks.boards.remove_watches(task.serial)
     _release_children(tables, task, old[0].token if old and old[0].key == RESTART_KEY else 0)
     take_upload(ctx, tasks.blobs, state, task.serial, OUTCOME)
-    detail = json.dumps({"form": restart.form})
+    detail = state_detail(restart)
     first = Entry(
         RESTART_KEY, _STEP, state, task.token, task.attempt, lease.worker, ctx.wall_ms, "", detail
     )
@@ -78,9 +78,9 @@ def restart_task(
     lease.result = Result.SUCCESS  # for limits, the run was an attempt that has ended well
     end_attempt(ctx, task)
     clear_rejections(ctx, tasks, task)
-    task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, _RESTARTED)
+    task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, RESTARTED)
     note_error(task, "")
-    readmit(ctx, tasks, task, Origin(Kind.RESTART))
+    readmit(ctx, tasks, task, origin_of_restart(task, restart))
     return None
 
 

@@ -15,6 +15,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.mailboxes.identity import with_identity
 from coord.core.mailboxes.instances import agent_of, instance_of, row_for_edit
 from coord.core.mailboxes.saving import restore_state
 from coord.core.mailboxes.state import (
@@ -28,15 +29,15 @@ from coord.core.mailboxes.storing import check_subscription, open_mailbox
 from coord.core.mailboxes.succession import follow_declaration, review
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.tasks.attempts.suspension import is_halted
+from coord.core.tasks.labels import MAILBOX_LABEL
 from coord.core.tasks.lifecycle.admitting import admit
-from coord.core.tasks.lifecycle.origins import Kind, Origin
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.mail import MAILBOX, RECOVERY_LEVEL
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.pending import available
 from coord.core.topics.records import TOPIC_PREFIX
 
-LABEL: Final = "mailbox"
 _FIRST_DELAY_MS: Final = 1_000
 _MAX_DELAY_MS: Final = 300_000
 _MAX_DOUBLINGS: Final = 10
@@ -119,7 +120,7 @@ def instance_spec(spec: TaskSpec, mailbox: str) -> TaskSpec:
         concurrency_limit=1,
         concurrency_strategy=int(Strategy.ORDERED),
     )
-    return replace(spec, labels={**spec.labels, LABEL: mailbox}, needs=needs)
+    return replace(spec, labels={**spec.labels, MAILBOX_LABEL: mailbox}, needs=needs)
 
 
 def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> None:
@@ -130,6 +131,9 @@ def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> Non
         return
     ctx.expiries_left = max(0, ctx.expiries_left - _START_STEPS)
     mailbox, spec = row_for_edit(tables, name), instance_spec(agent.spec, name[1])
+    if ctx.level >= LIFECYCLE_LEVEL:
+        saved = tables.saved.get(name)
+        spec = with_identity(spec, name[1], "" if saved is None else saved.detail)
     if mailbox.misses:
         delay_ms = _FIRST_DELAY_MS << min(mailbox.misses - 1, _MAX_DOUBLINGS)
         spec.delay_ms = max(spec.delay_ms, min(delay_ms, _MAX_DELAY_MS))

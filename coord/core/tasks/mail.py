@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, Protocol
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.base.request import Labels
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.values import Value
@@ -31,11 +32,17 @@ FAILED_REPLY: Final = REPLY + "failed:"
 """The same for its failure. This has its own name so that no older worker takes it for a reply."""
 
 
+RESTARTED: Final = "the handler has restarted itself"
+"""The reason in the `LastAttempt` of a task, until its first lease after a restart ends."""
+
+
 class Restart(NamedTuple):
     """The new input of a handler: see coord.v1.Restart."""
 
     state: Value
     form: int
+    labels: Labels = ()  # from level 9 on, like the next
+    fairness_key: str = ""
 
 
 class MailHooks(Protocol):

@@ -46,12 +46,15 @@ from coord.core.journal.state import (
 )
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
+from coord.core.tasks.attempts.reservations import refund_rates
 from coord.core.tasks.attempts.suspension import suspend
 from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.commands.shared import HOLDS, SUBMITS, task_id_in
 from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal
+from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
+from coord.core.tasks.mail import RESTARTED, mailbox_in
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import approvals, errors, legacy
@@ -170,8 +173,17 @@ def _suspend(
 ) -> Waited:
     ends_at_ms = ctx.now_ms + command.timeout_ms if command.timeout_ms else 0
     wait = Wait(command.key, command.names, ends_at_ms, command.keeps_key or takes_turns(task))
+    if ctx.level >= LIFECYCLE_LEVEL and _is_idle_restart(tables, task, wait):
+        refund_rates(tables.tasks, task)
     suspend(ctx, tables.tasks, task, lease, wait)
     return Waited(0)
+
+
+def _is_idle_restart(tables: JournalTables, task: Task, wait: Wait) -> bool:
+    """Return whether a task has restarted only to find its mailbox empty."""
+    if task.last_attempt is None or task.last_attempt.returned != RESTARTED:
+        return False
+    return not tables.journals[task.serial].waits and any(map(mailbox_in, wait.names))
 
 
 def _has_timed_out(ctx: Context, task: Task, key: str) -> bool:

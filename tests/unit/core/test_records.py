@@ -99,6 +99,7 @@ def test_every_reply_of_a_domain_has_a_number() -> None:
         NodeChanged,
         Recorded,
         Published,
+        Submitted,
     }  # defined elsewhere
     assert shared <= {kind.made for domain in DOMAINS for kind in domain.replies.values()}
     for domain in DOMAINS:

@@ -62,6 +62,21 @@ def held_limits(task: Task) -> list[tuple[Name, int]]:
     return held
 
 
+def refund_rates(tables: TaskTables, task: Task) -> None:
+    """Undo what the claim of a task has used of rates. Its lease must end next, which notifies the
+    tasks that wait for those limits."""
+    scheduling = tables.scheduling
+    for name, cost in reserved_limits(task):
+        at = (task.queue[0], name)
+        key = key_for(scheduling, at, task)
+        if key is not None:
+            rate = scheduling.limit_keys.edit(key).limit.rate  # the lease keeps the row
+        else:
+            rate = scheduling.limits.edit(at).rate if at in scheduling.limits else None
+        if rate is not None:
+            rate.arrival = max(0, rate.arrival - cost * rate.period_ms)
+
+
 def spending_of(task: Task) -> Spending:
     """Return the record of a task's charges, and create it if necessary."""
     if task.spending is None:

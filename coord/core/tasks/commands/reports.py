@@ -402,6 +402,12 @@ def _without_restarts(command: ReleaseTasks) -> None:
         item.restart = None
 
 
+def _without_labels(command: ReleaseTasks) -> None:
+    for item in command.items:
+        if item.restart is not None:
+            item.restart = Restart(item.restart.state, item.restart.form)
+
+
 RELEASE: Final = CommandSpec(
     ReleaseTasks,
     _release,
@@ -410,7 +416,11 @@ RELEASE: Final = CommandSpec(
     settle=_settle_items,
     cost=_release_cost,
     legacy_digest=legacy.release_digest,
-    trims=(*legacy.RELEASE_TRIMS, Trim(MAILBOXES_LEVEL, _without_restarts)),
+    trims=(
+        *legacy.RELEASE_TRIMS,
+        Trim(MAILBOXES_LEVEL, _without_restarts),
+        Trim(LIFECYCLE_LEVEL, _without_labels),
+    ),
 )
 
 _Report = HeartbeatTasks | CompleteTasks | FailTasks | ReleaseTasks
