@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Literal, Protocol, TypeVar
 
+from agentnode.base.declarations import Declaration
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_bytes
@@ -92,6 +93,7 @@ class Handler:
     aliases: tuple[str, ...] = ()  # additional task types that it handles
     durable_output: bool = False
     source: str = ""  # identifies its source code, if a change to that may park its runs
+    declaration: Callable[[], Declaration] | None = None  # returns its options and schemas
     state_keys: StateKeys | None = None
 
     @property

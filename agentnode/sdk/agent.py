@@ -13,6 +13,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
+from agentnode.sdk.declaring import declaration_of
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R, TaskFunction
 from agentnode.sdk.mailbox_keys import state_keys, with_name_parts
 from agentnode.sdk.nodes import Node
@@ -312,6 +313,7 @@ class Agent:
             process=process,
             aliases=aliases,
             durable_output=durable_output,
+            declaration=partial(declaration_of, signature, found),
         )
         self.registry.add(handler)
         kind = CoroutineTask if awaited else PlainTask

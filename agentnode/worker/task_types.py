@@ -172,7 +172,7 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
 def _declaration(handler: Handler) -> Declaration:
     found = Declaration(pb.TaskType())
     try:
-        found = Declaration(pb.TaskType())  # options
+        found = handler.declaration() if handler.declaration else found
     except Exception as error:  # the other handlers are still declared
         log.warning("could not declare a task's options", type=handler.name, error=str(error))
     for option, why in found.problems.items():

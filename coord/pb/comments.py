@@ -877,6 +877,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.StreamCall.timeout_ms": "The time until the deadline; 0 = none.",
     "coord.v1.SubmitRequest.acks": "Deliveries to acknowledge in the same write. If one was already acknowledged or delivered again, the request fails with DELIVERY_LOST and submits nothing.",
     "coord.v1.SubmitRequest.gang": "Start all tasks together, once there is a free slot for each. They must share a queue, and may differ only in payload, idempotency_key and labels.",
+    "coord.v1.SubmitRequest.readings": "Set by the leader. Clients leave it empty.",
     "coord.v1.SubmitRequest.refuse_infeasible": "Reject the request (INFEASIBLE) if no connected worker could ever run one of its tasks, or a limit is too small for it. Otherwise such a task waits, and Explain reports why.",
     "coord.v1.SubmitRequest.traces": "One context for all tasks, or one for each. Without one, a child has that of its parent.",
     "coord.v1.SubmitRequest.version": "The submitter's application version. The tasks are pinned to it, unless their parent or the shares from Deployments.Set select another.",

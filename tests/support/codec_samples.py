@@ -1264,6 +1264,17 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         SubmitTasks([TaskSpec("q", b"")], acks=(CommittedAck("t", "s", 1, 2),)),
     ),
     (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(
+            header=HEADER,
+            tasks=[task_pb2.TaskSpec(queue="q")],
+            readings=[task_type_pb2.PayloadReading(index=1, binding=2, values={"delay_ms": "3"})],
+        ),
+        SubmitTasks(
+            [TaskSpec("q", b"")], readings=(declared.PayloadReading(1, 2, {"delay_ms": "3"}),)
+        ),
+    ),
+    (
         K.SUBSCRIBE,
         topic_pb2.SubscribeRequest(header=HEADER, topic="t", subscription="s", from_end=True),
         Subscribe("t", "s", from_end=True),

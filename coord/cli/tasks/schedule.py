@@ -16,6 +16,7 @@ from coord.cli.output import Column, bytes_cell, bytes_json, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.options import with_task_options
+from coord.cli.tasks.task_types import warn_of_unknown_types
 from coord.cli.tasks.views import pairs_text
 from coord.cli.values import json_argument, payload_argument
 from coord.cli.workflows.facts import facts_argument
@@ -130,6 +131,7 @@ async def put(
         if is_function(workflow):
             await settings["workflow"].define_limits(client)
         outcome = await client.schedules.put(name, cron, tz=tz, paused=paused, **settings)
+        await warn_of_unknown_types(client, [(queue, options.get("type", ""))])
         await _report(cli, client, name, outcome)
 
 

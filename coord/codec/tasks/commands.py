@@ -16,6 +16,7 @@ from coord.codec.row import MAX_PARTS, Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_message
 from coord.codec.tasks.specs import parent_in, spec_in
 from coord.codec.tasks.traces import show_trace, trace_in
+from coord.codec.tasks.types import reading_in
 from coord.codec.workflows.definitions import commit_in
 from coord.codec.workflows.inputs import part_of
 from coord.core.attachments.queries import may_have_pointers
@@ -89,7 +90,10 @@ K = TaskKind
 def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
     specs, traces = [spec_in(task) for task in m.tasks], tuple(map(trace_in, m.traces))
     acks = tuple([CommittedAck(a.topic, a.subscription, a.offset, a.token) for a in m.acks])
-    return SubmitTasks(specs, m.refuse_infeasible, m.gang, parent_in(m), m.version, traces, acks)
+    readings = tuple(map(reading_in, m.readings))
+    return SubmitTasks(
+        specs, m.refuse_infeasible, m.gang, parent_in(m), m.version, traces, acks, readings
+    )
 
 
 def _claim(m: task_pb2.ClaimRequest) -> ClaimTasks:

@@ -19,6 +19,7 @@ from coord.core.domain import Trim
 from coord.core.scheduling.legacy import needs_text
 from coord.core.scheduling.needs import ORDERED
 from coord.core.scheduling.versions import VERSIONS_LEVEL
+from coord.core.tasks.declared.records import TYPES_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import OPTION_LEVELS, OnExhausted, TaskSpec
@@ -261,6 +262,10 @@ def _without_traces(command: Any) -> None:
     command.traces = ()
 
 
+def _without_readings(command: Any) -> None:
+    command.readings = ()
+
+
 def _without_acks(command: Any) -> None:
     command.acks = ()
 
@@ -275,6 +280,7 @@ SUBMIT_TRIMS: Final = (
     Trim(VERSIONS_LEVEL, _without_version),
     Trim(TRACE_LEVEL, _without_traces, optional=True),
     Trim(SUBMIT_ACKS_LEVEL, _without_acks),
+    Trim(TYPES_LEVEL, _without_readings, optional=True),
 )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -25,6 +25,8 @@ from coord.core.tasks.commands.shared import (
     task_id_in,
     validate_lease,
 )
+from coord.core.tasks.declared.options import declared_cost
+from coord.core.tasks.declared.records import PayloadReading
 from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedAck
@@ -33,6 +35,7 @@ from coord.core.tasks.lifecycle.creation import (
     MAX_REPLACED,
 )
 from coord.core.tasks.lifecycle.ending import cancel, unblock_key
+from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.lifecycle.inheriting import origin_of_child
 from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
 from coord.core.tasks.queues.turns import blocks_key
@@ -58,11 +61,6 @@ _LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
 _STRATEGY_WEIGHT: Final = 4  # in labels; a strategy may cancel another task
 _AFFINITY_WEIGHT: Final = 2
 
-_MAY_DIFFER_IN_GANG: Final = frozenset({"payload", "idempotency_key", "labels"})
-_GANG_FIELDS: Final = tuple(
-    [one.name for one in fields(TaskSpec) if one.name not in _MAY_DIFFER_IN_GANG]
-)
-
 
 @dataclass(slots=True)
 class SubmitTasks:
@@ -75,6 +73,7 @@ class SubmitTasks:
     version: str = ""  # of the submitter; from level 8 on
     traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
     acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace; from level 9 on
+    readings: tuple[PayloadReading, ...] = field(default=(), hash=False)  # added by the leader
 
 
 def _submitted_queues(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:
@@ -94,7 +93,7 @@ def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
     if refused is None and level >= 1:
         refused = _validate_label_count(command)
     if refused is None and command.gang:
-        refused = _validate_gang(command.tasks)
+        refused = validate_gang(command.tasks)
     if refused is None and command.parent is not None:
         refused = validate_lease(command.parent.task_id, command.parent.fencing_token)
     if refused is None and command.version:
@@ -102,34 +101,6 @@ def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
     if refused is None and len(command.traces) not in {0, 1, len(command.tasks)}:
         refused = invalid("traces", "traces must have one item, or one for each task")
     return refused
-
-
-def _validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
-    """Check that all tasks of a gang have the same needs, so that any free slots suit them."""
-    first, most = tasks[0], LIMITS.max_gang_tasks
-    if not 2 <= len(tasks) <= most:
-        return invalid("gang", f"a gang has 2 to {most} tasks, not {len(tasks)}")
-    for position, task in enumerate(tasks):
-        for name in _GANG_FIELDS:
-            if getattr(task, name) != getattr(first, name):
-                why = "a gang may differ in payload, idempotency_key and labels only"
-                return invalid(f"tasks[{position}].{name}", f"tasks[{position}].{name}: {why}")
-    if first.cache_ms:
-        return invalid("gang", "tasks of a gang start together, so they cannot have cache_ms")
-    needs = first.needs
-    if needs is not None and needs.affinity_key:
-        return invalid("gang", "tasks of a gang begin on any workers, so they have no affinity_key")
-    if needs is None or not needs.concurrency_key:
-        return None
-    if needs.concurrency_strategy:
-        return invalid("gang", "tasks of a gang have the concurrency strategy QUEUE")
-    if needs.concurrency_limit < len(tasks):
-        return invalid(
-            "gang",
-            f"concurrency_limit is {needs.concurrency_limit}, so a gang of {len(tasks)} tasks with "
-            "one concurrency_key could never begin",
-        )
-    return None
 
 
 def _validate_label_count(command: SubmitTasks) -> Rejected | None:
@@ -162,6 +133,9 @@ def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     looks = _LOOKS_US if command.refuse_infeasible else 0
     options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
     known = len(command.tasks) * each + options + looks + len(command.acks) * _ACK_US
+    tables = state.task_tables
+    if tables.declared.affected and tables.declared.affects(namespace, command.tasks):
+        known += declared_cost(tables, namespace, command.tasks)
     return known + _keys_cost(state, namespace, command) if needs else known
 
 
@@ -216,6 +190,7 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
         refuse_infeasible=command.refuse_infeasible,
         version=command.version,
         traces=command.traces,
+        readings=command.readings,
     )
 
 

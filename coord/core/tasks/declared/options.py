@@ -13,12 +13,13 @@ from coord.core.base.digests import digest_of
 from coord.core.base.json_values import milliseconds_of
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, denied
-from coord.core.base.values import size_of
+from coord.core.base.values import Value, size_of
 from coord.core.scheduling.needs import Demands, Needs, check_needs, with_demands
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks.computed import DELAY, LABEL, with_values
+from coord.core.tasks.computed import CONCURRENCY, DELAY, LABEL, with_values
 from coord.core.tasks.declared.arguments import parse_payload, read_payload
 from coord.core.tasks.declared.records import ArgumentOption, PayloadReading, TaskType, scalars_of
+from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 from coord.pointers import is_pointer
@@ -41,7 +42,7 @@ def with_declared(
     versions, as for `pinned_needs`. A repeated idempotency key creates no task, so it is not
     refused for what was declared since."""
     read = {(one.position, one.binding): one.values for one in readings}
-    found, version = list(specs), ""
+    found, version, has_repeats = list(specs), "", False
     keys: set[tuple[str, str]] = set()
     turns: dict[Name, int] = {}
     for position, spec in enumerate(specs):
@@ -49,6 +50,7 @@ def with_declared(
         if key := spec.idempotency_key:
             queue = tables.queues.get(name)
             if (spec.queue, key) in keys or (queue is not None and key in queue.known_keys):
+                has_repeats = True
                 continue
             keys.add((spec.queue, key))
         if not (is_gang and position):
@@ -67,6 +69,9 @@ def with_declared(
         if is_gang:
             own.cache_ms = 0  # its tasks start together
         found[position] = own
+    # A gang with known keys is a repeat, or is refused as partly known.
+    if is_gang and not has_repeats and (refused := validate_gang(found)):
+        return invalid("gang", f"with the options declared for its type, {refused.message}")
     return found
 
 
@@ -90,7 +95,7 @@ def open_options(declared: TaskType, spec: TaskSpec) -> list[ArgumentOption]:
 def _is_set(spec: TaskSpec, option: str) -> bool:
     if option.startswith(LABEL):
         return option.removeprefix(LABEL) in spec.labels
-    return bool(spec.delay_ms if option == DELAY else spec.needs and getattr(spec.needs, option))
+    return bool(spec.delay_ms if option == DELAY else _text_of(spec, option))
 
 
 def _values(
@@ -160,6 +165,37 @@ def _unusable(declared: TaskType, one: ArgumentOption) -> Rejected:
         f"task type {declared.name!a} takes {one.option} from its argument {path!a}, which is "
         f"missing or is not {kind}: correct the payload (JSON, {form}), or set the option",
     )
+
+
+def with_keys_of(
+    tables: TaskTables, namespace: str, spec: TaskSpec, earlier: Value | None
+) -> TaskSpec:
+    """Return a fork with the declared keys and labels of its new payload. A value stays if the
+    `earlier` payload shows that it was set explicitly."""
+    declared = tables.declared.find((namespace, spec.queue), spec.type, version_in(spec.needs))
+    if declared is None or not declared.binding.options:
+        return spec
+    old, new = [
+        read_payload(declared.binding, parse_payload(one)) if isinstance(one, bytes) else {}
+        for one in (earlier, spec.payload)
+    ]
+    values = {
+        option: text
+        for option, text in new.items()
+        if option != DELAY and old.get(option) in (None, _text_of(spec, option))
+    }
+    needs, rules = spec.needs or Needs(), declared.options.needs or Needs()
+    if CONCURRENCY in values and not needs.concurrency_key:
+        limit, strategy = rules.concurrency_limit, rules.concurrency_strategy
+        needs = needs._replace(concurrency_limit=limit, concurrency_strategy=strategy)
+    labels = {name: text for name, text in spec.labels.items() if LABEL + name not in values}
+    return with_values(replace(spec, needs=needs, labels=labels), values)
+
+
+def _text_of(spec: TaskSpec, option: str) -> str:
+    if option.startswith(LABEL):
+        return spec.labels.get(option.removeprefix(LABEL), "")
+    return "" if spec.needs is None else getattr(spec.needs, option)
 
 
 def declared_limits(tables: TaskTables, namespace: str, spec: TaskSpec) -> list[str]:

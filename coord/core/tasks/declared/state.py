@@ -19,6 +19,7 @@ from coord.core.tasks.declared.records import (
     encode_catalog,
     size_of_types,
 )
+from coord.core.tasks.spec import TaskSpec
 
 DECLARATION: Final = 720  # a session resource; key: a `DeclarerKey`
 
@@ -29,7 +30,7 @@ DeclarerKey = tuple[int, str]
 class Declarations:
     """The task types of all namespaces."""
 
-    __slots__ = ("catalogs", "declarers", "queues", "ranked", "size")
+    __slots__ = ("affected", "catalogs", "declarers", "queues", "ranked", "size")
 
     def __init__(self) -> None:
         self.catalogs: Table[CatalogKey, Catalog] = Table(
@@ -41,11 +42,20 @@ class Declarations:
         # ---- derived
         self.ranked: dict[Name, list[Catalog]] = {}  # by queue, in order of precedence
         self.queues: SortedKeys[Name] = SortedKeys()  # the keys of `ranked`
+        # The number of catalogs with options, by namespace, queue and type.
+        self.affected: dict[tuple[str, str, str], int] = {}
         self.size = 0  # bytes of all catalogs
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
         return [self.catalogs, self.declarers]
+
+    def affects(self, namespace: str, specs: list[TaskSpec]) -> bool:
+        """Return whether any task may get declared options. This is on the path of every submit."""
+        for spec in specs:
+            if not spec.payload_form and (namespace, spec.queue, spec.type) in self.affected:
+                return True
+        return False
 
     def find(self, queue: Name, kind: str, version: str = "") -> TaskType | None:
         """Return the declaration for a task that is pinned to a version or, with "", to none."""
@@ -64,6 +74,7 @@ class Declarations:
         catalog.by_name = {name: one for one in catalog.types for name in (one.name, *one.aliases)}
         catalog.size = size_of_types(catalog.types)
         self.size += catalog.size
+        self._count(catalog, 1)
         if queue not in self.ranked:
             self.queues.add(queue)
         self.ranked.setdefault(queue, []).append(catalog)
@@ -76,6 +87,7 @@ class Declarations:
         """Remove a catalog that has no workers."""
         queue = catalog.key[:2]
         self.size -= self.catalogs.remove(catalog.key).size
+        self._count(catalog, -1)
         self.ranked[queue].remove(catalog)
         if not self.ranked[queue]:
             del self.ranked[queue]
@@ -85,6 +97,12 @@ class Declarations:
         """Remove the catalogs of a queue that have no workers."""
         for catalog in [one for one in self.ranked.get(queue, ()) if not one.workers]:
             self.remove(catalog)
+
+    def _count(self, catalog: Catalog, change: int) -> None:
+        for name, one in catalog.by_name.items():
+            key = (*catalog.key[:2], name)
+            if one.has_options and (count := self.affected.pop(key, 0) + change):
+                self.affected[key] = count
 
 
 def precedence(catalog: Catalog) -> tuple[bool, int]:

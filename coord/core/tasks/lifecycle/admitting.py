@@ -1,6 +1,6 @@
 """The admission of new tasks, in this order:
 
-1. They inherit the labels and the tenant of their origin.
+1. They get their declared options, and then inherit the labels and the tenant of their origin.
 2. Quotas, bounds and the overlap policy are checked, for the batch as a whole.
 3. Each gets its version and trace, and is created (`coord.core.tasks.lifecycle.creation`).
 4. The strategy of its concurrency key is applied, and only then the cache is tried."""
@@ -17,10 +17,13 @@ from coord.core.base.refusal import Rejected
 from coord.core.scheduling.gangs import in_gang
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
+from coord.core.tasks.declared.options import with_declared
+from coord.core.tasks.declared.records import PayloadReading
 from coord.core.tasks.lifecycle.creation import create_task, queue_for_edit, replaced_by_each
 from coord.core.tasks.lifecycle.inheriting import inherit, with_tenant
 from coord.core.tasks.lifecycle.origins import (
     CACHE,
+    DECLARED,
     LIFECYCLE_LEVEL,
     OVERLAP,
     QUOTA,
@@ -59,10 +62,17 @@ def admit(
     refuse_infeasible: bool = False,
     version: str = "",
     traces: tuple[str, ...] = (),
+    readings: tuple[PayloadReading, ...] = (),
 ) -> Rejected | Submitted:
     """Create all tasks whose idempotency keys are new, or none. Each takes a revision, which is
     also its ID. A plain submit has no origin. The options are those of `SubmitTasks`."""
-    specs = given
+    specs, declared = given, tables.declared
+    run, inherited = ("", "") if origin is None else (origin.version, origin.trace)
+    if declared.affected and declared.affects(ctx.namespace, given) and applies(DECLARED, origin):
+        completed = with_declared(ctx, tables, given, run, version, readings, gang)
+        if isinstance(completed, Rejected):
+            return completed
+        specs = completed
     if origin is not None:
         specs = [_as_admitted(tables, ctx.namespace, spec, origin) for spec in specs]
     digests: Digests | Rejected = {}
@@ -72,7 +82,6 @@ def admit(
         return digests
     needs = in_gang(specs[0].needs, ctx.revision + 1, len(specs)) if gang else None
     replaced = replaced_by_each(len(specs))
-    run, inherited = ("", "") if origin is None else (origin.version, origin.trace)
     queue: Queue | None = None
     submitted = []
     for spec in specs:

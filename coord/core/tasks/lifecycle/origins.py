@@ -25,6 +25,7 @@ class Kind(Enum):
     RESTART = "restart"
 
 
+DECLARED: Final = "declared"  # if submitted by name, it gets the options of its type
 QUOTA: Final = "quota"  # its queue and namespace must have capacity
 OVERLAP: Final = "overlap"  # a scheduled run does not start alongside another
 SUPERSEDE: Final = "supersede"  # the strategy of its key may cancel it, or older tasks
@@ -33,6 +34,7 @@ SINGLE_FLIGHT: Final = "single flight"  # it waits for an equal task that will f
 
 _COUNTED: Final = "it is already counted"
 _STARTED: Final = "a cached result would hide the work that it has done"
+_CONFIGURED: Final = "it already has its options"
 _UNSCHEDULED: Final = "it is not the run of a schedule, whatever its labels say"
 
 EXEMPTIONS: Final[Mapping[Kind, Mapping[str, str]]] = {
@@ -44,14 +46,16 @@ EXEMPTIONS: Final[Mapping[Kind, Mapping[str, str]]] = {
         OVERLAP: "its workflow is the run",
     },
     Kind.SCHEDULE: {OVERLAP: "the schedule has applied its policy, or an operator has forced it"},
-    Kind.AGENT: {OVERLAP: _UNSCHEDULED},
-    Kind.FORK: {CACHE: "its purpose is to run again"},
+    Kind.AGENT: {DECLARED: "the declaration of the agent has its options", OVERLAP: _UNSCHEDULED},
+    Kind.FORK: {DECLARED: _CONFIGURED, CACHE: "its purpose is to run again"},
     Kind.RETRY: {
+        DECLARED: _CONFIGURED,
         QUOTA: _COUNTED,
         SUPERSEDE: "old work must not cancel newer work, so it waits for the key",
         CACHE: _STARTED,
     },
     Kind.RESTART: {
+        DECLARED: _CONFIGURED,
         QUOTA: _COUNTED,
         OVERLAP: "the same run continues",
         SUPERSEDE: "the same run continues",

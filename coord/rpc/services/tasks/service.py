@@ -31,6 +31,7 @@ from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.scheduling_messages import blockers
 from coord.rpc.services.tasks.claims import Claiming
 from coord.rpc.services.tasks.messages import MAX_TASK_BYTES, queue_info, show_relatives, task_info
+from coord.rpc.services.tasks.payloads import PayloadReader
 from coord.rpc.services.tasks.search import search_tasks
 from coord.rpc.services.tasks.waits import TaskWaits
 from coord.rpc.value_reads import ValueReader
@@ -53,6 +54,7 @@ class TaskService:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._claiming = Claiming(backend)
+        self._payloads = PayloadReader(backend)
         self._waits = TaskWaits(backend)
 
     def methods(self) -> Iterable[Method]:
@@ -85,6 +87,9 @@ class TaskService:
             )
         if most and backend.state.level < 1:
             raise errors.level_too_low("max_lost_leases", backend.state.level, 1)
+        declared = backend.state.task_tables.declared
+        if declared.affected and declared.affects(call.namespace, command.tasks):
+            await self._payloads.complete(call, command, request_id)
         reply = accepted(await backend.submit(kind, call, command, request_id))
         return backend.respond(call, kind, command, reply)
 
