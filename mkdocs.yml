@@ -40,6 +40,7 @@ nav:
           - guides/schedules.md
           - guides/caching.md
           - guides/testing.md
+          - guides/task-types.md
           - guides/deploying.md
           - guides/changed-code.md
       - Agent frameworks:

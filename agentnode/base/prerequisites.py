@@ -6,7 +6,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -86,6 +86,11 @@ async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator
         raise
 
 
+def is_same_rate(stored: Rate | None, wanted: Rate) -> bool:
+    """Return whether a limit has a rate. The cluster fills in the default burst."""
+    return stored in (wanted, replace(wanted, burst=wanted.burst or 1))
+
+
 async def _define_rate(client: Client, name: str, rate: Rate) -> None:
     """Set the rate of a limit. Its other parts stay as an operator has set them."""
     try:
@@ -93,7 +98,7 @@ async def _define_rate(client: Client, name: str, rate: Rate) -> None:
     except NotFoundError:
         await client.limits.set(name, rate=rate)
     else:
-        if found.rate != rate:  # otherwise the right to read the limit is enough
+        if not is_same_rate(found.rate, rate):  # otherwise the right to read the limit is enough
             await client.limits.set(
                 name,
                 rate=rate,

@@ -18,7 +18,7 @@ import structlog
 
 from agentnode.base.declarations import Declaration
 from agentnode.base.ports import CoordError, is_worth_repeating
-from agentnode.base.prerequisites import Prerequisites, limits_defined
+from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
 from agentnode.handler.registry import Handler, Registry
 from coord.client import Client, NotFoundError, Rate
 from coord.client.tasks.task_types import declare_types
@@ -124,7 +124,7 @@ class TypeDeclarer:
         client = self._client
         try:
             with contextlib.suppress(NotFoundError):
-                if (await client.limits.get(name)).rate == rate:
+                if is_same_rate((await client.limits.get(name)).rate, rate):
                     return
                 if not is_new or await self._other_version_has_share(whole):
                     log.warning("limit keeps a rate that differs from the decorator's", limit=name)

@@ -89,6 +89,16 @@ async def test_a_task_is_submitted_explained_signalled_and_found(cluster: LocalC
         assert (await call(assistant, "wait", id=first))["result"] == "NEWS"  # from the history
 
 
+async def test_task_types_are_listed_and_suggested(cluster: LocalCluster) -> None:
+    cluster.work(agent)
+    await cluster.settle()
+    async with mcp.Client(create_server(cluster.client, allow_writes=True)) as assistant:
+        (found,) = (await call(assistant, "task_types", type="repeat"))["types"]
+        assert found["payload_schema"] == {"type": "integer"}
+        answer = await call(assistant, "submit", queue="default", type="repaet")
+        assert "did you mean 'repeat'?" in answer["warning"]
+
+
 async def test_a_workflow_is_started_and_signalled(cluster: LocalCluster) -> None:
     cluster.work(agent)
     await later.start([], id="registers-it")

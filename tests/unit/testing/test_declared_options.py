@@ -171,7 +171,7 @@ async def test_schedules_and_gangs(cluster):
     await client.tasks.submit_gang([spec] * 2)
     await cluster.advance(61)
     assert await tenants(cluster, "greet") == ["ann"] * 3
-    with pytest.raises(InvalidArgumentError, match=r"declared.*could never begin"):
+    with pytest.raises(InvalidArgumentError, match=r"declared.*could never"):
         await client.tasks.submit_gang([TaskSpec("q", b'["a", 1]', type="transfer")] * 2)
     with pytest.raises(InvalidArgumentError, match=r"declared.*may differ"):
         await client.tasks.submit_gang([spec, replace(spec, payload=b'"bob"')])

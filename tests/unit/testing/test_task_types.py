@@ -137,6 +137,9 @@ async def test_a_deploy_changes_a_rate_but_a_restart_or_a_canary_does_not(cluste
     await deploy(cluster, 1, rate=Rate(1))
     await deploy(cluster, 1, "1", rate=Rate(2))
     assert (await limits.get("q/job")).rate.count == 2
+    with capture_logs() as logs:
+        await deploy(cluster, 1, "1", rate=Rate(2))
+    assert not warnings(logs)
     await limits.set("q/job", rate=Rate(3))
     await deploy(cluster, 1, "1", rate=Rate(2))
     await cluster.client.deployments.set("1")
