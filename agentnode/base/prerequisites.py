@@ -17,6 +17,8 @@ from coord.pb.workflow_pb2 import WorkflowDefinition
 
 T = TypeVar("T")
 
+_BURST_MS: Final = 100  # see `Rate`
+
 
 class Client(Protocol):
     """The part of `coord.client.Client` that is told about these things."""
@@ -88,7 +90,8 @@ async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator
 
 def is_same_rate(stored: Rate | None, wanted: Rate) -> bool:
     """Return whether a limit has a rate. The cluster fills in the default burst."""
-    return stored in (wanted, replace(wanted, burst=wanted.burst or 1))
+    usual = max(1, wanted.count * _BURST_MS // max(1, wanted.period_ms))
+    return stored in (wanted, replace(wanted, burst=wanted.burst or usual))
 
 
 async def _define_rate(client: Client, name: str, rate: Rate) -> None:

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import hashlib
 import inspect
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -20,7 +21,7 @@ from agentnode.base.declarations import Declaration
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
 from agentnode.handler.registry import Handler, Registry
-from coord.client import Client, NotFoundError, Rate
+from coord.client import Client, InvalidArgumentError, NotFoundError, Rate
 from coord.client.tasks.task_types import declare_types
 from coord.pb import task_type_pb2 as pb
 
@@ -100,15 +101,13 @@ class TypeDeclarer:
             await self._define_rate(whole, name, rate, is_new=is_new)
         if not is_new:
             return
-        try:
-            reply = await declare_types(core, whole)
-        except CoordError as error:
-            if error.reason != "TOO_LARGE":
-                raise
-            for one in whole.types:
-                one.description = one.payload_schema = one.result_schema = ""
-            reply = await declare_types(core, whole)
-            log.warning("task types are too large to include their schemas", queue=whole.queue)
+        while True:
+            try:
+                reply = await declare_types(core, whole)
+                break
+            except InvalidArgumentError as error:
+                if not _drop_refused(whole, error):
+                    raise
         if reply.earlier_task_ids:
             log.warning(
                 "tasks were submitted by name before their type was declared, and lack its options",
@@ -145,6 +144,25 @@ class TypeDeclarer:
         )
 
 
+def _drop_refused(request: pb.DeclareTaskTypesRequest, error: CoordError) -> bool:
+    """Remove what the cluster has refused, so that the other types still get their options. Return
+    whether anything was removed."""
+    size = request.ByteSize()
+    if (item := re.match(r"types\[(\d+)\]", error.message)) and len(request.types) > 1:
+        name = request.types.pop(int(item[1])).name
+        log.warning("could not declare a task's options", type=name, error=str(error))
+    elif error.reason == "TOO_LARGE":
+        for one in request.types:
+            _drop_documentation(one)
+        if request.ByteSize() < size:
+            log.warning("task types are too large to include their schemas", queue=request.queue)
+    return request.ByteSize() < size
+
+
+def _drop_documentation(one: pb.TaskType) -> None:
+    one.description = one.payload_schema = one.result_schema = ""
+
+
 async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]:
     declared = []
     for handler in registry:
@@ -155,14 +173,16 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
         request = pb.DeclareTaskTypesRequest(queue=queue, version=registry.version)
         rates, default = {}, registry.find("", queue)
         for handler, one in declared:
+            own = request.types.add()
+            own.CopyFrom(one.type)
             if handler.queue not in ("", queue) and queue in usual:
-                continue
-            request.types.append(one.type)
+                own.unlisted = True
+                _drop_documentation(own)
             if handler is default:
-                request.types[-1].aliases.append("")
+                own.aliases.append("")
             if one.rate is not None:
-                name = request.types[-1].rate_limit = f"{queue}/{handler.name}"
-                rates[name] = one.rate
+                own.rate_limit = f"{handler.queue if own.unlisted else queue}/{handler.name}"
+                rates |= {} if own.unlisted else {own.rate_limit: one.rate}
         content = request.SerializeToString(deterministic=True) + repr(rates).encode()
         request.fingerprint = hashlib.blake2b(content, digest_size=16).hexdigest()
         catalogs.append(_Catalog(request, rates))

@@ -969,6 +969,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TaskType.options": "Without queue, type, payload, payload_form and idempotency_key. A concurrency or affinity key that is in from_arguments needs a placeholder here.",
     "coord.v1.TaskType.payload_schema": "JSON Schemas, or empty. The cluster does not validate values against them.",
     "coord.v1.TaskType.rate_limit": "A limit that each task uses once, if the limit exists.",
+    "coord.v1.TaskType.unlisted": "Its tasks belong in another queue, but the worker would also run them from this one.",
     "coord.v1.TaskTypeInfo.current": "Whether this is the version whose options most new tasks get.",
     "coord.v1.TaskTypeInfo.workers": "The connected workers that have declared this type for this version.",
     "coord.v1.TaskTypes.Declare": "Declares the types that the caller's session handles in one queue. A task that is submitted without a payload_form then gets the declared options that it does not set.",

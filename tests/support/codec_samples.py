@@ -511,6 +511,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
                     result_schema="true",
                     options=task_pb2.TaskSpec(priority=1),
                     rate_limit="q/t",
+                    unlisted=True,
                     parameters=[
                         task_type_pb2.TaskParameter(
                             name="a", required=True, keyword_only=True, list_depth=1
@@ -551,6 +552,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
                     "d",
                     "{}",
                     "true",
+                    True,
                 ),
             ),
         ),

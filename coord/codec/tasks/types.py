@@ -37,7 +37,7 @@ def _type_in(m: pb.TaskType) -> TaskType:
     parameters = [Parameter(p.name, p.required, p.keyword_only, p.list_depth) for p in m.parameters]
     binding = Binding(tuple(parameters), tuple(map(_option_in, m.from_arguments)))
     texts = m.rate_limit, m.description, m.payload_schema, m.result_schema
-    return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *texts)
+    return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *texts, m.unlisted)
 
 
 def _option_in(m: pb.ArgumentOption) -> ArgumentOption:

@@ -24,6 +24,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.commands.shared import limits_of_task, span_of_task, task_id_in
+from coord.core.tasks.declared.options import with_keys_of
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.lifecycle.admitting import Submitted, admit
@@ -109,7 +110,11 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
     token = source.token
     origin = Origin(Kind.FORK, trace=command.trace)
-    submitted = admit(ctx, tables.tasks, [_spec(ctx, source, command)], origin)
+    spec = _spec(ctx, source, command)
+    if command.payload is not None:
+        earlier = source.payload if has_payload(tables.tasks, source) else None
+        spec = with_keys_of(tables.tasks, ctx.namespace, spec, earlier)
+    submitted = admit(ctx, tables.tasks, [spec], origin)
     if isinstance(submitted, Rejected) or submitted.tasks[0][2]:
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])

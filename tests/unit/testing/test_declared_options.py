@@ -165,6 +165,16 @@ async def test_declared_labels_take_precedence_over_inherited_ones(cluster):
     assert (spec.labels, spec.fairness_key) == ({"tenant": "new", "run": "7"}, "new")
 
 
+@pytest.mark.parametrize(
+    ("account", "own", "expected"), [("ann", "", "bob"), (None, "", "bob"), ("ann", "k", "k")]
+)
+async def test_a_fork_takes_its_key_from_a_new_payload(cluster, account, own, expected):
+    tasks = cluster.client.tasks
+    source = await tasks.submit("q", encoded([account, 1]), type="transfer", concurrency_key=own)
+    fork = await tasks.fork(source.task_id, after=0, payload=b'["bob", 1]')
+    assert (await stored(cluster, fork)).concurrency_key == expected
+
+
 async def test_schedules_and_gangs(cluster):
     client, spec = cluster.client, TaskSpec("q", b'"ann"', type="greet")
     await client.schedules.put("s", every_ms=60_000, task=spec)

@@ -132,16 +132,28 @@ async def test_a_worker_warns_about_what_it_cannot_declare(cluster):
     assert (spec.priority, spec.affinity_key) == (3, "")
 
 
+async def test_options_survive_an_invalid_neighbor_and_apply_in_each_queue_of_a_worker(cluster):
+    agent = Agent(queue="q")
+    agent.task(name="bad", max_attempts=10**6)(lambda: None)
+    agent.task(name="job", priority=5, queue="home")(lambda: None)
+    with capture_logs() as logs:
+        cluster.work(agent)
+        await cluster.settle()
+    assert {one["type"] for one in warnings(logs)} == {"bad"}
+    assert (await submitted(cluster)).priority == 5
+    assert [one.queue for one in await cluster.client.queues.task_types()] == ["home"]
+
+
 async def test_a_deploy_changes_a_rate_but_a_restart_or_a_canary_does_not(cluster):
     limits = cluster.client.limits
     await deploy(cluster, 1, rate=Rate(1))
-    await deploy(cluster, 1, "1", rate=Rate(2))
-    assert (await limits.get("q/job")).rate.count == 2
+    await deploy(cluster, 1, "1", rate=Rate(20))
+    assert (await limits.get("q/job")).rate.count == 20
     with capture_logs() as logs:
-        await deploy(cluster, 1, "1", rate=Rate(2))
+        await deploy(cluster, 1, "1", rate=Rate(20))
     assert not warnings(logs)
     await limits.set("q/job", rate=Rate(3))
-    await deploy(cluster, 1, "1", rate=Rate(2))
+    await deploy(cluster, 1, "1", rate=Rate(20))
     await cluster.client.deployments.set("1")
     await deploy(cluster, 1, "2", rate=Rate(4))
     assert (await limits.get("q/job")).rate.count == 3

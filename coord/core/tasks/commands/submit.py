@@ -73,7 +73,7 @@ class SubmitTasks:
     version: str = ""  # of the submitter; from level 8 on
     traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
     acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace; from level 9 on
-    readings: tuple[PayloadReading, ...] = field(default=(), hash=False)  # added by the leader
+    readings: tuple[PayloadReading, ...] = field(hash=False, default=())  # added by the leader
 
 
 def _submitted_queues(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:

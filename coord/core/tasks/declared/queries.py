@@ -59,4 +59,5 @@ def _versions(state: State, queue: Name, name: str) -> list[TypeInfo]:
         TypeInfo(queue[1], version, types[version], workers[version], version == current)
         for version in sorted(types)
         if types[version].name == name  # otherwise it has become an alias
+        and not types[version].unlisted
     ]

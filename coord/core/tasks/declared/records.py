@@ -69,6 +69,7 @@ class TaskType(NamedTuple):
     description: str = ""
     payload_schema: str = ""
     result_schema: str = ""
+    unlisted: bool = False
 
     @property
     def has_options(self) -> bool:
