@@ -12,7 +12,7 @@ from typing import Final
 
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.checkpoints.loops import LoopCall
+from agentnode.replay.hints import differ_in_unchanged_code
 from agentnode.replay.history import History
 from agentnode.replay.marks import Marks, marks_in
 from agentnode.replay.matching import Matcher
@@ -50,6 +50,7 @@ class Rounds:
     ) -> None:
         self._matcher = matcher
         self._branches = branches
+        self._resumed_at = resumed_at
         slots = [one for one in history.slots.values() if not one.address.named]
         # A crash can lose newer checkpoints, so later calls may have any mark.
         current = (at for at, one in enumerate(slots) if _marks(one).checkpoint == resumed_at)
@@ -63,27 +64,39 @@ class Rounds:
 
     def skip_before(self, call: Call, origin: Origin, checkpoint: str) -> None:
         """Make the matcher pass over the equal calls of skipped rounds."""
-        loop, left = origin.loop, self._left.get((call.kind, shortened(call.identity)))
-        if loop is None or not loop.resumes or not left:
+        left = self._left.get((call.kind, shortened(call.identity)))
+        if not left:
             return
         skipped = []
-        while left and (left[0].taken or self._is_skipped(left[0], origin, loop, checkpoint)):
+        while left and (left[0].taken or self._is_skipped(left[0], origin, checkpoint)):
             if not (slot := left.popleft()).taken:
                 skipped.append(slot)
         if skipped:
             self._matcher.skip(skipped, left[0] if left and self._branches.is_sequential else None)
 
-    def _is_skipped(self, slot: Slot, origin: Origin, loop: LoopCall, checkpoint: str) -> bool:
-        marks, address = _marks(slot), slot.address
-        if marks.checkpoint == checkpoint or not marks.resumable:
+    def _is_skipped(self, slot: Slot, origin: Origin, checkpoint: str) -> bool:
+        marks, address, loop = _marks(slot), slot.address, origin.loop
+        if not marks.resumable or self._branches.is_another(address.hints, origin.branch):
             return False
-        if self._branches.is_another(address.hints, origin.branch):
+        if self._is_on_skipped_line(slot, origin):
+            return True
+        if loop is None or not loop.resumes or marks.checkpoint == checkpoint:
             return False
         if loop.may_repeat_round and not self._recurs(slot):
             return False
         # The rest of the round that saved the checkpoint is skipped too, but not its signal.
         has_signal = address.kind is Kind.WAIT and address.identity != "sleep"
         return slot in self._earlier or (loop.saves_position and not has_signal)
+
+    def _is_on_skipped_line(self, slot: Slot, origin: Origin) -> bool:
+        """Sequential code that reaches a later equal call first has skipped this one."""
+        hints = slot.address.hints
+        return (
+            (slot in self._earlier or _marks(slot).checkpoint == self._resumed_at)
+            and self._branches.is_sequential
+            and not (hints.branch or hints.cleanup or origin.cleanup)
+            and differ_in_unchanged_code(hints.site, origin.site)
+        )
 
     def _recurs(self, slot: Slot) -> bool:
         return len(self._checkpoints[_line(slot)]) > 1

@@ -82,6 +82,15 @@ async def in_pairs(ctx):
     return first + seen
 
 
+async def in_stages(ctx):
+    seen = ctx.checkpoint_json("")
+    if not seen:
+        seen = await ctx.wait("go") + await ctx.wait("go")
+        ctx.save_checkpoint(seen)
+        await ctx.sleep(1_000)
+    return seen + await ctx.wait("go") + await ctx.wait("go") + await ctx.wait("go")
+
+
 async def never_reads(ctx):
     seen = ""
     while len(seen) < 5:
@@ -91,7 +100,8 @@ async def never_reads(ctx):
 
 
 @pytest.mark.parametrize(
-    "body", [counted, blocking, endless, in_helper, before_and_after, in_pairs, never_reads]
+    "body",
+    [counted, blocking, endless, in_helper, before_and_after, in_pairs, in_stages, never_reads],
 )
 async def test_each_round_gets_its_own_signal(app, body, warnings):
     await app.deploy(body)
@@ -195,6 +205,22 @@ async def test_each_round_sleeps_after_its_checkpoint(app):
 
     await app.deploy(body)
     assert [round((b - a).total_seconds()) for a, b in itertools.pairwise(times)] == [5, 5, 5]
+
+
+async def test_equal_calls_on_skipped_lines_do_not_hinder_the_run(app):
+    async def body(ctx):
+        for page in range(ctx.checkpoint_json(0), 3):
+            await ctx.sleep(1_000)
+            await ctx.step(app.log, "round")
+            ctx.save_checkpoint(page + 1)
+            await ctx.sleep(2_000)
+        await ctx.sleep(4_000)
+        return (app.cluster.now - began).total_seconds()
+
+    began = app.cluster.now
+    await app.deploy(body)
+    assert round(await app.result()) == 13
+    assert app.calls == ["log round"] * 3
 
 
 async def test_messages_and_updates_count_once_at_every_crash_point():
