@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import cache
 from importlib import resources
+from itertools import takewhile
 from os.path import commonprefix
 from typing import Final, NamedTuple, Protocol
 from zoneinfo import ZoneInfo
@@ -36,6 +37,7 @@ _FIELDS: Final = (
     ("month", "1-12 or JAN-DEC"),
     ("day of week", "0-7 or SUN-SAT"),
 )
+_DAY_MINUTES: Final = 1_440
 _SEARCH_YEARS: Final = 50  # as in cronsim
 _MAX_STEPS: Final = (60, 24, 31, 12, 7)  # by field
 _RANGE_TO_SUNDAY: Final = re.compile(r"\b(MON|TUE|WED|THU|FRI|SAT|[1-6])-SUN\b", re.IGNORECASE)
@@ -145,6 +147,51 @@ class _Cron:
                 return Counted(times, last_ms, True)
             times, last_ms = times + 1, due_ms
         return Counted(times, last_ms, False)
+
+
+class Spliced:
+    """The due times of one calendar up to and including `end_ms`, and then those of another."""
+
+    def __init__(self, first: Calendar, end_ms: int, second: Calendar) -> None:
+        self._first, self._end_ms, self._second = first, end_ms, second
+
+    def after(self, after_ms: int) -> Iterator[int]:
+        """See `Calendar`."""
+        yield from takewhile(lambda due_ms: due_ms <= self._end_ms, self._first.after(after_ms))
+        yield from self._second.after(max(after_ms, self._end_ms))
+
+    def count(self, after_ms: int, until_ms: int, effort: int) -> Counted:
+        """See `Calendar`."""
+        first = self._first.count(after_ms, min(until_ms, self._end_ms), effort)
+        if first.more:
+            return first
+        left = max(0, effort - first.times)
+        second = self._second.count(max(after_ms, self._end_ms), until_ms, left)
+        last_ms = second.last_ms if second.times else first.last_ms
+        return Counted(first.times + second.times, last_ms, second.more)
+
+
+def normal_form(cron: str, time_zone: str, every_ms: int) -> object:
+    """Return a value that is equal for different spellings of a valid timing."""
+    if every_ms:
+        return every_ms
+    expression = _with_sunday_last(_expanded(cron))
+    parsed, zone = CronSim(expression, _PROBE), zone_of(time_zone)
+    minutes = sorted(60 * hour + minute for hour in parsed.hours for minute in parsed.minutes)
+    weekdays = {0 if day == 7 else day for day in parsed.weekdays}
+    is_full = (parsed.days >= set(range(1, 32)), weekdays >= set(range(7)))
+    is_daily = all(is_full) if parsed.day_and else any(is_full)
+    days = None if is_daily else (parsed.days, weekdays, parsed.day_and)
+    offset = zone.utcoffset(None)  # None unless it is constant
+    if offset is None:
+        rules = resources.files(tzdata).joinpath("zoneinfo", *time_zone.split("/")).read_bytes()
+        has_wildcard = any(field.startswith("*") for field in expression.split()[:2])
+        return minutes, days, parsed.months, rules, has_wildcard
+    step = _DAY_MINUTES // len(minutes)
+    is_even = minutes == list(range(0, _DAY_MINUTES, step))
+    if is_even and is_daily and len(parsed.months) == 12 and not offset:
+        return step * 60_000
+    return minutes, days, parsed.months, offset
 
 
 def calendar_of(cron: str, time_zone: str, every_ms: int) -> Calendar:

@@ -12,7 +12,9 @@ from weakref import WeakKeyDictionary
 
 from agentnode.base.ports import BlobsApi, CoordError, DefinitionsApi, NamedLimitsApi
 from agentnode.base.spending import BUDGET
-from coord.client import Budget, NotFoundError, Rate
+from agentnode.base.version import running_version
+from coord.client import Budget, NotFoundError, PermissionDeniedError, Rate
+from coord.client.deployments import declaring
 from coord.pb.workflow_pb2 import WorkflowDefinition
 
 T = TypeVar("T")
@@ -46,7 +48,7 @@ class Prerequisites:
 
 NOTHING: Final = Prerequisites()
 
-_defined: Final[WeakKeyDictionary[Client, dict[str, Rate | int]]] = WeakKeyDictionary()
+_defined: Final[WeakKeyDictionary[Client, dict[str, object]]] = WeakKeyDictionary()
 
 
 async def with_prerequisites(
@@ -71,11 +73,12 @@ async def with_prerequisites(
 async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator[None]:
     """Submit tasks or start workflows in the block. The first time that a client does so, the
     cluster is told their rates and budgets."""
-    known = _defined.setdefault(client, {})
+    known, version = _defined.setdefault(client, {}), running_version.get()
     for name, rate in needed.rates.items():
-        if known.get(name) != rate:
-            await _define_rate(client, name, rate)
-            known[name] = rate
+        if known.get(name) != (rate, version):
+            with declaring(version):
+                await _define_rate(client, name, rate)
+            known[name] = (rate, version)
     for workflow, amount in needed.budgets.items():
         if f"{workflow}{BUDGET}" not in known:
             await _define_budget(client, workflow, amount)
@@ -101,7 +104,10 @@ async def _define_rate(client: Client, name: str, rate: Rate) -> None:
     except NotFoundError:
         await client.limits.set(name, rate=rate)
     else:
-        if not is_same_rate(found.rate, rate):  # otherwise the right to read the limit is enough
+        is_same = is_same_rate(found.rate, rate)
+        if is_same and running_version.get() is None:
+            return
+        try:  # a version also declares an equal rate, for a later rollback
             await client.limits.set(
                 name,
                 rate=rate,
@@ -110,6 +116,9 @@ async def _define_rate(client: Client, name: str, rate: Rate) -> None:
                 breaker=found.breaker,
                 by=found.by,
             )
+        except PermissionDeniedError:
+            if not is_same:  # otherwise the right to read the limit is enough
+                raise
 
 
 async def _define_budget(client: Client, workflow: str, amount: int) -> None:

@@ -27,6 +27,7 @@ from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
 from agentnode.base.tracing import continued, start_export
+from agentnode.base.version import running_as
 from agentnode.errors import LoadError
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
@@ -227,7 +228,8 @@ async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadErr
         client=_client,
         lend_slot=Lender(asyncio.get_running_loop(), lambda _, on: worker.say({"lend": on})).lent,
     )
-    return await in_task(RegistryRunner(registry).run(held, services))
+    with running_as(registry.app_version):
+        return await in_task(RegistryRunner(registry).run(held, services))
 
 
 async def _run(held: HeldTask, worker: _Worker, registry: Registry | LoadError) -> None:

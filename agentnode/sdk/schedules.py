@@ -8,10 +8,12 @@ from datetime import tzinfo
 from typing import Any, Final, TypedDict, TypeVar, overload
 
 from agentnode.base.durations import Duration, to_ms
+from agentnode.base.version import running_as
 from agentnode.handler.registry import Registry
 from agentnode.sdk.function import CoroutineTask, PlainTask, TaskFunction
 from agentnode.sdk.workflow import WorkflowFunction
 from coord.client import Client, NotFoundError, Overlap, PermissionDeniedError, TaskSpec
+from coord.client.deployments import declaring
 from coord.client.schedules.types import overlap_number
 from coord.workflow.problems import did_you_mean
 
@@ -79,8 +81,10 @@ class ScheduleDeclaration:
         async def put(client: Client) -> str:
             if task is not None and not self._name:
                 await _check_name_is_free(client, name, task.queue)
-            await function.define_limits(client)
-            return await client.schedules.put(name, self._cron, **target, **self._options)
+            version = self._registry.app_version
+            with running_as(version), declaring(version):
+                await function.define_limits(client)
+                return await client.schedules.put(name, self._cron, **target, **self._options)
 
         self._registry.schedules[name] = put
         return function

@@ -10,8 +10,10 @@ import structlog
 
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import limits_defined
+from agentnode.base.version import running_version
 from agentnode.handler.registry import MailboxHandler
 from coord.client import Client
+from coord.client.deployments import declaring
 
 _RETRY_S: Final = 1.0
 _REFUSED_S: Final = 30.0
@@ -26,7 +28,8 @@ async def declare_agents(client: Client, agents: Sequence[MailboxHandler]) -> No
         for one in tuple(left):
             try:
                 async with limits_defined(client, one.prerequisites):
-                    await client.mailboxes.set_agent(one.name, one.spec)
+                    with declaring(running_version.get()):
+                        await client.mailboxes.set_agent(one.name, one.spec)
                 left.remove(one)
             except CoordError as error:
                 if is_worth_repeating(error):

@@ -17,6 +17,7 @@ from agentnode.base.outcome import text_of
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import limits_defined
 from agentnode.base.uploads import uploaded
+from agentnode.base.version import running_version
 from agentnode.handler.registry import Subscriber
 from coord import clock
 from coord.client import (
@@ -37,6 +38,7 @@ _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 10.0
 _ENOUGH_READY: Final = 1_000  # tasks that only lack a worker
 _MANY_WAITING: Final = 10_000  # tasks that wait for anything
+_STANDBY_S: Final = 2.0
 _SLOW_PER_S: Final = 100
 
 
@@ -67,9 +69,10 @@ class _Loop:
         pause_s, reported = _FIRST_PAUSE_S, ""
         while True:
             try:
+                while await self._is_on_standby():  # noqa: ASYNC110
+                    await asyncio.sleep(_STANDBY_S)
                 await self._subscribe()
-                while True:
-                    await self._next_batch()
+                while await self._next_batch():
                     pause_s, reported = _FIRST_PAUSE_S, ""
             except CoordError as error:
                 if not is_worth_repeating(error) and error.reason != reported:
@@ -83,6 +86,15 @@ class _Loop:
                 self._log.exception("cannot start tasks for messages")
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+
+    async def _is_on_standby(self) -> bool:
+        """Only the current version subscribes, validates messages and chooses task options."""
+        version = running_version.get()
+        if version is not None:
+            with suppress(PermissionDeniedError):
+                known = await self._client.deployments.list()
+                return any(one.standby for one in known if one.version == version.name)
+        return False
 
     async def _subscribe(self) -> None:
         """A subscription that an operator has deleted is not recreated, because it would deliver
@@ -120,10 +132,14 @@ class _Loop:
         )
         self._topic_id = (await topics.get(topic)).topic_id
 
-    async def _next_batch(self) -> None:
+    async def _next_batch(self) -> bool:
+        """Return False if another version has become current."""
         topics = self._client.topics
         deliveries = await topics.fetch(*self._names, _BATCH, wait_ms=None)
         try:
+            if await self._is_on_standby():
+                await asyncio.gather(*map(topics.release, deliveries), return_exceptions=True)
+                return False
             pairs = []
             for one in deliveries:
                 try:
@@ -139,6 +155,7 @@ class _Loop:
             raise
         with suppress(NotFoundError, PermissionDeniedError):
             await self._pace(len(pairs))
+        return True
 
     async def _dispatch(self, pairs: list[tuple[Delivery, TaskSpec]]) -> None:
         """Split a refused batch, to find an invalid message or to fit into a limit."""

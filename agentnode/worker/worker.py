@@ -16,9 +16,9 @@ not count as an attempt.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import nullcontext
-from typing import Any, Protocol, cast
+from typing import Any, Protocol, TypeVar, cast
 
 import structlog
 
@@ -41,6 +41,7 @@ from agentnode.base.ports import (
     WorkflowsApi,
 )
 from agentnode.base.tracing import attempt_span, note_ending
+from agentnode.base.version import running_as
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.charging import Reporter
@@ -56,11 +57,13 @@ from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
 from coord import clock
 from coord.client import Client
+from coord.client.deployment_types import AppVersion
 from coord.tracing.active import active_tracer
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
 _UNTRACED = nullcontext()
+_T = TypeVar("_T")
 
 AttemptObserver = Callable[[HeldTask, Ending, float], None]
 """Receives each attempt that has ended, with its duration in seconds."""
@@ -125,6 +128,7 @@ class Worker:
         # A stand-in that has only the parts of `WorkerClient` cannot declare.
         registry = getattr(runner, "registry", None) if hasattr(client, "_core") else None
         self._types = TypeDeclarer(cast(Client, client), registry, config.queues)
+        self._version = AppVersion(version, tuple(config.queues), tuple(types)) if version else None
         self._stop = asyncio.Event()
         self._stop_now = asyncio.Event()
         self._attempts: set[asyncio.Task[None]] = set()
@@ -176,6 +180,16 @@ class Worker:
         Raises WorkerRefusedError if the cluster rejects the worker, and ClusterUnreachableError if
         no node responds within `connect_timeout_ms` at startup.
         """
+        with running_as(self._version):
+            await self._run()
+
+    async def _once_offered(self, job: Callable[[Client, _T], Awaitable[None]], given: _T) -> None:
+        """The offer tells the cluster which application a version belongs to."""
+        if self._version is not None:
+            await self._offer.settled.wait()
+        await job(cast(Client, self._client), given)
+
+    async def _run(self) -> None:
         services = ContextServices(
             auth=self._client.auth,
             journal=self._client.journal,
@@ -193,16 +207,16 @@ class Worker:
         describing = asyncio.create_task(self._types.run())
         offering = asyncio.create_task(self._offer.run())
         schedules = getattr(self._runner, "schedules", {})
-        storing = asyncio.create_task(store_schedules(cast(Client, self._client), schedules))
+        storing = asyncio.create_task(self._once_offered(store_schedules, schedules))
         agents = [
             one
             for one in getattr(self._runner, "mailboxes", ())
             if one.spec.queue in self._config.queues
         ]
-        declaring = asyncio.create_task(declare_agents(services.client(), agents))
+        declaring = asyncio.create_task(self._once_offered(declare_agents, agents))
         subscribers = getattr(self._runner, "subscribers", ())
         subscribers = [one for one in subscribers if one.queue in self._config.queues]
-        dispatching = asyncio.create_task(serve_subscribers(services.client(), subscribers))
+        dispatching = asyncio.create_task(self._once_offered(serve_subscribers, subscribers))
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +25,8 @@ class Deployment:
     workers: int
     tasks: int
     workflows: int
+    standby: bool = field(default=False, compare=False, repr=False)
+    """True if the shares make another version of its application the current one."""
 
     @property
     def has_work(self) -> bool:

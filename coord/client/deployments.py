@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import asdict
 from typing import Final
 
 from coord.client.context import ClientContext
-from coord.client.deployment_types import Deployment
+from coord.client.deployment_types import AppVersion, Deployment
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
@@ -21,6 +25,24 @@ SET_DEPLOYMENT = ClientMethod(_SERVICE + "Set", pb.SetDeploymentRequest, pb.SetD
 MOVE_RUNS = ClientMethod(_SERVICE + "Move", pb.MoveRunsRequest, pb.MoveRunsResponse)
 
 _MOVE_POLL_S: Final = 0.1
+
+
+_declarer: ContextVar[pb.AppVersion | None] = ContextVar("declarer", default=None)
+
+
+@contextmanager
+def declaring(version: AppVersion | None) -> Iterator[None]:
+    """For the SDK: the schedules, agents and rates that the block stores belong to a version."""
+    token = _declarer.set(None if version is None else pb.AppVersion(**asdict(version)))
+    try:
+        yield
+    finally:
+        _declarer.reset(token)
+
+
+def declarer() -> pb.AppVersion | None:
+    """Return the version of the enclosing `declaring` block."""
+    return _declarer.get()
 
 
 class Deployments:
@@ -37,7 +59,13 @@ class Deployments:
         reply = await self._core.read(LIST_DEPLOYMENTS, request, timeout_ms, stale=stale)
         return [
             Deployment(
-                one.version, tuple(one.queues), one.share, one.workers, one.tasks, one.workflows
+                one.version,
+                tuple(one.queues),
+                one.share,
+                one.workers,
+                one.tasks,
+                one.workflows,
+                one.standby,
             )
             for one in reply.deployments
         ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.codec.deployments import app_version_in
 from coord.codec.lookup import header_only
 from coord.codec.row import Kind, row_of
 from coord.codec.scheduling import needs_message
@@ -38,6 +39,10 @@ class ScheduleKind(Kind):
     FIRE_SCHEDULE = 436
 
 
+def _timing_in(spec: pb.ScheduleSpec) -> Timing:
+    return Timing(spec.cron, spec.time_zone, spec.every_ms)
+
+
 def _put(m: pb.PutScheduleRequest) -> PutSchedule:
     spec, workflow = m.spec, None
     if spec.HasField("workflow"):
@@ -45,13 +50,15 @@ def _put(m: pb.PutScheduleRequest) -> PutSchedule:
         workflow = ScheduledWorkflow(given.definition, given.input, attributes, given.retention_ms)
     return PutSchedule(
         m.name,
-        Timing(spec.cron, spec.time_zone, spec.every_ms),
+        _timing_in(spec),
         spec_in(spec.task) if spec.HasField("task") else None,
         workflow,
         spec.overlap,
         spec.catch_up_ms if spec.HasField("catch_up_ms") else None,
         spec.jitter_ms,
         m.paused,
+        app_version_in(m),
+        _timing_in(m.same_as) if m.HasField("same_as") else None,
     )
 
 

@@ -17,20 +17,22 @@ class AppVersion(_message.Message):
     def __init__(self, name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeploymentInfo(_message.Message):
-    __slots__ = ("version", "queues", "share", "workers", "tasks", "workflows")
+    __slots__ = ("version", "queues", "share", "workers", "tasks", "workflows", "standby")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     SHARE_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     WORKFLOWS_FIELD_NUMBER: _ClassVar[int]
+    STANDBY_FIELD_NUMBER: _ClassVar[int]
     version: str
     queues: _containers.RepeatedScalarFieldContainer[str]
     share: int
     workers: int
     tasks: int
     workflows: int
-    def __init__(self, version: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., share: _Optional[int] = ..., workers: _Optional[int] = ..., tasks: _Optional[int] = ..., workflows: _Optional[int] = ...) -> None: ...
+    standby: bool
+    def __init__(self, version: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., share: _Optional[int] = ..., workers: _Optional[int] = ..., tasks: _Optional[int] = ..., workflows: _Optional[int] = ..., standby: bool = ...) -> None: ...
 
 class ListDeploymentsRequest(_message.Message):
     __slots__ = ("header",)

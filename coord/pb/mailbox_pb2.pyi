@@ -1,4 +1,5 @@
 from coord.pb import common_pb2 as _common_pb2
+from coord.pb import deployment_pb2 as _deployment_pb2
 from coord.pb import journal_pb2 as _journal_pb2
 from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
@@ -238,14 +239,16 @@ class ListGroupMembersResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., mailboxes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SetMailboxAgentRequest(_message.Message):
-    __slots__ = ("header", "name", "task")
+    __slots__ = ("header", "name", "task", "version")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     task: _task_spec_pb2.TaskSpec
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., task: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ...) -> None: ...
+    version: _deployment_pb2.AppVersion
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., task: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ...) -> None: ...
 
 class SetMailboxAgentResponse(_message.Message):
     __slots__ = ("header",)

@@ -14,11 +14,12 @@ _sym_db = _symbol_database.Default()
 
 
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
+from coord.pb import deployment_pb2 as coord_dot_v1_dot_deployment__pb2
 from coord.pb import task_spec_pb2 as coord_dot_v1_dot_task__spec__pb2
 from coord.pb import workflow_pb2 as coord_dot_v1_dot_workflow__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x63oord/v1/schedule.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x18\x63oord/v1/task_spec.proto\x1a\x17\x63oord/v1/workflow.proto\"\xd5\x01\n\x11ScheduledWorkflow\x12\x12\n\ndefinition\x18\x01 \x01(\t\x12\r\n\x05input\x18\x02 \x01(\x0c\x12?\n\nattributes\x18\x03 \x03(\x0b\x32+.coord.v1.ScheduledWorkflow.AttributesEntry\x12\x14\n\x0cretention_ms\x18\x04 \x01(\x04\x1a\x46\n\x0f\x41ttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.coord.v1.FactValue:\x02\x38\x01\"\xfb\x01\n\x0cScheduleSpec\x12\x0c\n\x04\x63ron\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\x10\n\x08\x65very_ms\x18\x03 \x01(\x04\x12*\n\x07overlap\x18\x04 \x01(\x0e\x32\x19.coord.v1.ScheduleOverlap\x12\x18\n\x0b\x63\x61tch_up_ms\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12\x11\n\tjitter_ms\x18\x06 \x01(\x04\x12 \n\x04task\x18\x07 \x01(\x0b\x32\x12.coord.v1.TaskSpec\x12-\n\x08workflow\x18\x08 \x01(\x0b\x32\x1b.coord.v1.ScheduledWorkflowB\x0e\n\x0c_catch_up_ms\"\x84\x03\n\x0cScheduleInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12$\n\x04spec\x18\x02 \x01(\x0b\x32\x16.coord.v1.ScheduleSpec\x12\r\n\x05state\x18\x03 \x01(\t\x12\x13\n\x0b\x65xplanation\x18\x04 \x01(\t\x12\x0e\n\x06paused\x18\x05 \x01(\x08\x12\x0e\n\x06\x61uthor\x18\x06 \x01(\t\x12\x14\n\x0cnext_unix_ms\x18\x07 \x03(\x04\x12\x13\n\x0blast_run_id\x18\x08 \x01(\t\x12\x18\n\x10last_due_unix_ms\x18\t \x01(\x04\x12\x1c\n\x14last_run_is_workflow\x18\n \x01(\x08\x12\x0f\n\x07started\x18\x0b \x01(\x04\x12\x0f\n\x07skipped\x18\x0c \x01(\x04\x12\x0e\n\x06missed\x18\r \x01(\x04\x12\x12\n\nlast_error\x18\x0e \x01(\t\x12\x1e\n\x16\x62\x61\x63kfill_start_unix_ms\x18\x0f \x01(\x04\x12\x1c\n\x14\x62\x61\x63kfill_end_unix_ms\x18\x10 \x01(\x04\x12\x15\n\rworkflow_name\x18\x11 \x01(\t\"\x81\x01\n\x12PutScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04spec\x18\x03 \x01(\x0b\x32\x16.coord.v1.ScheduleSpec\x12\x0e\n\x06paused\x18\x04 \x01(\x08\"P\n\x13PutScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07outcome\x18\x02 \x01(\t\"K\n\x12GetScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\"i\n\x13GetScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08schedule\x18\x02 \x01(\x0b\x32\x16.coord.v1.ScheduleInfo\"m\n\x14ListSchedulesRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\x12\r\n\x05limit\x18\x04 \x01(\r\"z\n\x15ListSchedulesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12)\n\tschedules\x18\x02 \x03(\x0b\x32\x16.coord.v1.ScheduleInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"]\n\x14PauseScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"A\n\x15PauseScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"N\n\x15ResumeScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\"B\n\x16ResumeScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"^\n\x16TriggerScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"S\n\x17TriggerScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06run_id\x18\x02 \x01(\t\"\x8c\x01\n\x17\x42\x61\x63kfillScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rstart_unix_ms\x18\x03 \x01(\x04\x12\x13\n\x0b\x65nd_unix_ms\x18\x04 \x01(\x04\x12\x0e\n\x06\x63\x61ncel\x18\x05 \x01(\x08\"R\n\x18\x42\x61\x63kfillScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0c\n\x04runs\x18\x02 \x01(\x04\"N\n\x15\x44\x65leteScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\"B\n\x16\x44\x65leteScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xb1\x01\n\x13\x46ireScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0cmod_revision\x18\x02 \x01(\x04\x12\x10\n\x08\x62\x61\x63kfill\x18\x03 \x01(\x08\x12\x11\n\tpassed_ms\x18\x04 \x01(\x04\x12\x0e\n\x06missed\x18\x05 \x01(\x04\x12\x0f\n\x07skipped\x18\x06 \x01(\x04\x12\x0e\n\x06\x64ue_ms\x18\x07 \x03(\x04\x12\x0f\n\x07next_ms\x18\x08 \x01(\x04\x12\x0f\n\x07problem\x18\t \x01(\t\"\x16\n\x14\x46ireScheduleResponse*\x81\x01\n\x0fScheduleOverlap\x12\x1a\n\x16SCHEDULE_OVERLAP_ALLOW\x10\x00\x12\x19\n\x15SCHEDULE_OVERLAP_SKIP\x10\x01\x12\x1a\n\x16SCHEDULE_OVERLAP_QUEUE\x10\x02\x12\x1b\n\x17SCHEDULE_OVERLAP_CANCEL\x10\x03\x32\xe3\x04\n\tSchedules\x12\x42\n\x03Put\x12\x1c.coord.v1.PutScheduleRequest\x1a\x1d.coord.v1.PutScheduleResponse\x12\x42\n\x03Get\x12\x1c.coord.v1.GetScheduleRequest\x1a\x1d.coord.v1.GetScheduleResponse\x12G\n\x04List\x12\x1e.coord.v1.ListSchedulesRequest\x1a\x1f.coord.v1.ListSchedulesResponse\x12H\n\x05Pause\x12\x1e.coord.v1.PauseScheduleRequest\x1a\x1f.coord.v1.PauseScheduleResponse\x12K\n\x06Resume\x12\x1f.coord.v1.ResumeScheduleRequest\x1a .coord.v1.ResumeScheduleResponse\x12N\n\x07Trigger\x12 .coord.v1.TriggerScheduleRequest\x1a!.coord.v1.TriggerScheduleResponse\x12Q\n\x08\x42\x61\x63kfill\x12!.coord.v1.BackfillScheduleRequest\x1a\".coord.v1.BackfillScheduleResponse\x12K\n\x06\x44\x65lete\x12\x1f.coord.v1.DeleteScheduleRequest\x1a .coord.v1.DeleteScheduleResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x63oord/v1/schedule.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x19\x63oord/v1/deployment.proto\x1a\x18\x63oord/v1/task_spec.proto\x1a\x17\x63oord/v1/workflow.proto\"\xd5\x01\n\x11ScheduledWorkflow\x12\x12\n\ndefinition\x18\x01 \x01(\t\x12\r\n\x05input\x18\x02 \x01(\x0c\x12?\n\nattributes\x18\x03 \x03(\x0b\x32+.coord.v1.ScheduledWorkflow.AttributesEntry\x12\x14\n\x0cretention_ms\x18\x04 \x01(\x04\x1a\x46\n\x0f\x41ttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.coord.v1.FactValue:\x02\x38\x01\"\xfb\x01\n\x0cScheduleSpec\x12\x0c\n\x04\x63ron\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\x10\n\x08\x65very_ms\x18\x03 \x01(\x04\x12*\n\x07overlap\x18\x04 \x01(\x0e\x32\x19.coord.v1.ScheduleOverlap\x12\x18\n\x0b\x63\x61tch_up_ms\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12\x11\n\tjitter_ms\x18\x06 \x01(\x04\x12 \n\x04task\x18\x07 \x01(\x0b\x32\x12.coord.v1.TaskSpec\x12-\n\x08workflow\x18\x08 \x01(\x0b\x32\x1b.coord.v1.ScheduledWorkflowB\x0e\n\x0c_catch_up_ms\"\x84\x03\n\x0cScheduleInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12$\n\x04spec\x18\x02 \x01(\x0b\x32\x16.coord.v1.ScheduleSpec\x12\r\n\x05state\x18\x03 \x01(\t\x12\x13\n\x0b\x65xplanation\x18\x04 \x01(\t\x12\x0e\n\x06paused\x18\x05 \x01(\x08\x12\x0e\n\x06\x61uthor\x18\x06 \x01(\t\x12\x14\n\x0cnext_unix_ms\x18\x07 \x03(\x04\x12\x13\n\x0blast_run_id\x18\x08 \x01(\t\x12\x18\n\x10last_due_unix_ms\x18\t \x01(\x04\x12\x1c\n\x14last_run_is_workflow\x18\n \x01(\x08\x12\x0f\n\x07started\x18\x0b \x01(\x04\x12\x0f\n\x07skipped\x18\x0c \x01(\x04\x12\x0e\n\x06missed\x18\r \x01(\x04\x12\x12\n\nlast_error\x18\x0e \x01(\t\x12\x1e\n\x16\x62\x61\x63kfill_start_unix_ms\x18\x0f \x01(\x04\x12\x1c\n\x14\x62\x61\x63kfill_end_unix_ms\x18\x10 \x01(\x04\x12\x15\n\rworkflow_name\x18\x11 \x01(\t\"\xd1\x01\n\x12PutScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04spec\x18\x03 \x01(\x0b\x32\x16.coord.v1.ScheduleSpec\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12%\n\x07version\x18( \x01(\x0b\x32\x14.coord.v1.AppVersion\x12\'\n\x07same_as\x18) \x01(\x0b\x32\x16.coord.v1.ScheduleSpec\"P\n\x13PutScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07outcome\x18\x02 \x01(\t\"K\n\x12GetScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\"i\n\x13GetScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08schedule\x18\x02 \x01(\x0b\x32\x16.coord.v1.ScheduleInfo\"m\n\x14ListSchedulesRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\x12\r\n\x05limit\x18\x04 \x01(\r\"z\n\x15ListSchedulesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12)\n\tschedules\x18\x02 \x03(\x0b\x32\x16.coord.v1.ScheduleInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"]\n\x14PauseScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"A\n\x15PauseScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"N\n\x15ResumeScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\"B\n\x16ResumeScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"^\n\x16TriggerScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\"S\n\x17TriggerScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06run_id\x18\x02 \x01(\t\"\x8c\x01\n\x17\x42\x61\x63kfillScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rstart_unix_ms\x18\x03 \x01(\x04\x12\x13\n\x0b\x65nd_unix_ms\x18\x04 \x01(\x04\x12\x0e\n\x06\x63\x61ncel\x18\x05 \x01(\x08\"R\n\x18\x42\x61\x63kfillScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0c\n\x04runs\x18\x02 \x01(\x04\"N\n\x15\x44\x65leteScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\"B\n\x16\x44\x65leteScheduleResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xb1\x01\n\x13\x46ireScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0cmod_revision\x18\x02 \x01(\x04\x12\x10\n\x08\x62\x61\x63kfill\x18\x03 \x01(\x08\x12\x11\n\tpassed_ms\x18\x04 \x01(\x04\x12\x0e\n\x06missed\x18\x05 \x01(\x04\x12\x0f\n\x07skipped\x18\x06 \x01(\x04\x12\x0e\n\x06\x64ue_ms\x18\x07 \x03(\x04\x12\x0f\n\x07next_ms\x18\x08 \x01(\x04\x12\x0f\n\x07problem\x18\t \x01(\t\"\x16\n\x14\x46ireScheduleResponse*\x81\x01\n\x0fScheduleOverlap\x12\x1a\n\x16SCHEDULE_OVERLAP_ALLOW\x10\x00\x12\x19\n\x15SCHEDULE_OVERLAP_SKIP\x10\x01\x12\x1a\n\x16SCHEDULE_OVERLAP_QUEUE\x10\x02\x12\x1b\n\x17SCHEDULE_OVERLAP_CANCEL\x10\x03\x32\xe3\x04\n\tSchedules\x12\x42\n\x03Put\x12\x1c.coord.v1.PutScheduleRequest\x1a\x1d.coord.v1.PutScheduleResponse\x12\x42\n\x03Get\x12\x1c.coord.v1.GetScheduleRequest\x1a\x1d.coord.v1.GetScheduleResponse\x12G\n\x04List\x12\x1e.coord.v1.ListSchedulesRequest\x1a\x1f.coord.v1.ListSchedulesResponse\x12H\n\x05Pause\x12\x1e.coord.v1.PauseScheduleRequest\x1a\x1f.coord.v1.PauseScheduleResponse\x12K\n\x06Resume\x12\x1f.coord.v1.ResumeScheduleRequest\x1a .coord.v1.ResumeScheduleResponse\x12N\n\x07Trigger\x12 .coord.v1.TriggerScheduleRequest\x1a!.coord.v1.TriggerScheduleResponse\x12Q\n\x08\x42\x61\x63kfill\x12!.coord.v1.BackfillScheduleRequest\x1a\".coord.v1.BackfillScheduleResponse\x12K\n\x06\x44\x65lete\x12\x1f.coord.v1.DeleteScheduleRequest\x1a .coord.v1.DeleteScheduleResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,52 +28,52 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_SCHEDULEDWORKFLOW_ATTRIBUTESENTRY']._loaded_options = None
   _globals['_SCHEDULEDWORKFLOW_ATTRIBUTESENTRY']._serialized_options = b'8\001'
-  _globals['_SCHEDULEOVERLAP']._serialized_start=2676
-  _globals['_SCHEDULEOVERLAP']._serialized_end=2805
-  _globals['_SCHEDULEDWORKFLOW']._serialized_start=112
-  _globals['_SCHEDULEDWORKFLOW']._serialized_end=325
-  _globals['_SCHEDULEDWORKFLOW_ATTRIBUTESENTRY']._serialized_start=255
-  _globals['_SCHEDULEDWORKFLOW_ATTRIBUTESENTRY']._serialized_end=325
-  _globals['_SCHEDULESPEC']._serialized_start=328
-  _globals['_SCHEDULESPEC']._serialized_end=579
-  _globals['_SCHEDULEINFO']._serialized_start=582
-  _globals['_SCHEDULEINFO']._serialized_end=970
-  _globals['_PUTSCHEDULEREQUEST']._serialized_start=973
-  _globals['_PUTSCHEDULEREQUEST']._serialized_end=1102
-  _globals['_PUTSCHEDULERESPONSE']._serialized_start=1104
-  _globals['_PUTSCHEDULERESPONSE']._serialized_end=1184
-  _globals['_GETSCHEDULEREQUEST']._serialized_start=1186
-  _globals['_GETSCHEDULEREQUEST']._serialized_end=1261
-  _globals['_GETSCHEDULERESPONSE']._serialized_start=1263
-  _globals['_GETSCHEDULERESPONSE']._serialized_end=1368
-  _globals['_LISTSCHEDULESREQUEST']._serialized_start=1370
-  _globals['_LISTSCHEDULESREQUEST']._serialized_end=1479
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=1481
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=1603
-  _globals['_PAUSESCHEDULEREQUEST']._serialized_start=1605
-  _globals['_PAUSESCHEDULEREQUEST']._serialized_end=1698
-  _globals['_PAUSESCHEDULERESPONSE']._serialized_start=1700
-  _globals['_PAUSESCHEDULERESPONSE']._serialized_end=1765
-  _globals['_RESUMESCHEDULEREQUEST']._serialized_start=1767
-  _globals['_RESUMESCHEDULEREQUEST']._serialized_end=1845
-  _globals['_RESUMESCHEDULERESPONSE']._serialized_start=1847
-  _globals['_RESUMESCHEDULERESPONSE']._serialized_end=1913
-  _globals['_TRIGGERSCHEDULEREQUEST']._serialized_start=1915
-  _globals['_TRIGGERSCHEDULEREQUEST']._serialized_end=2009
-  _globals['_TRIGGERSCHEDULERESPONSE']._serialized_start=2011
-  _globals['_TRIGGERSCHEDULERESPONSE']._serialized_end=2094
-  _globals['_BACKFILLSCHEDULEREQUEST']._serialized_start=2097
-  _globals['_BACKFILLSCHEDULEREQUEST']._serialized_end=2237
-  _globals['_BACKFILLSCHEDULERESPONSE']._serialized_start=2239
-  _globals['_BACKFILLSCHEDULERESPONSE']._serialized_end=2321
-  _globals['_DELETESCHEDULEREQUEST']._serialized_start=2323
-  _globals['_DELETESCHEDULEREQUEST']._serialized_end=2401
-  _globals['_DELETESCHEDULERESPONSE']._serialized_start=2403
-  _globals['_DELETESCHEDULERESPONSE']._serialized_end=2469
-  _globals['_FIRESCHEDULEREQUEST']._serialized_start=2472
-  _globals['_FIRESCHEDULEREQUEST']._serialized_end=2649
-  _globals['_FIRESCHEDULERESPONSE']._serialized_start=2651
-  _globals['_FIRESCHEDULERESPONSE']._serialized_end=2673
-  _globals['_SCHEDULES']._serialized_start=2808
-  _globals['_SCHEDULES']._serialized_end=3419
+  _globals['_SCHEDULEOVERLAP']._serialized_start=2783
+  _globals['_SCHEDULEOVERLAP']._serialized_end=2912
+  _globals['_SCHEDULEDWORKFLOW']._serialized_start=139
+  _globals['_SCHEDULEDWORKFLOW']._serialized_end=352
+  _globals['_SCHEDULEDWORKFLOW_ATTRIBUTESENTRY']._serialized_start=282
+  _globals['_SCHEDULEDWORKFLOW_ATTRIBUTESENTRY']._serialized_end=352
+  _globals['_SCHEDULESPEC']._serialized_start=355
+  _globals['_SCHEDULESPEC']._serialized_end=606
+  _globals['_SCHEDULEINFO']._serialized_start=609
+  _globals['_SCHEDULEINFO']._serialized_end=997
+  _globals['_PUTSCHEDULEREQUEST']._serialized_start=1000
+  _globals['_PUTSCHEDULEREQUEST']._serialized_end=1209
+  _globals['_PUTSCHEDULERESPONSE']._serialized_start=1211
+  _globals['_PUTSCHEDULERESPONSE']._serialized_end=1291
+  _globals['_GETSCHEDULEREQUEST']._serialized_start=1293
+  _globals['_GETSCHEDULEREQUEST']._serialized_end=1368
+  _globals['_GETSCHEDULERESPONSE']._serialized_start=1370
+  _globals['_GETSCHEDULERESPONSE']._serialized_end=1475
+  _globals['_LISTSCHEDULESREQUEST']._serialized_start=1477
+  _globals['_LISTSCHEDULESREQUEST']._serialized_end=1586
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=1588
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=1710
+  _globals['_PAUSESCHEDULEREQUEST']._serialized_start=1712
+  _globals['_PAUSESCHEDULEREQUEST']._serialized_end=1805
+  _globals['_PAUSESCHEDULERESPONSE']._serialized_start=1807
+  _globals['_PAUSESCHEDULERESPONSE']._serialized_end=1872
+  _globals['_RESUMESCHEDULEREQUEST']._serialized_start=1874
+  _globals['_RESUMESCHEDULEREQUEST']._serialized_end=1952
+  _globals['_RESUMESCHEDULERESPONSE']._serialized_start=1954
+  _globals['_RESUMESCHEDULERESPONSE']._serialized_end=2020
+  _globals['_TRIGGERSCHEDULEREQUEST']._serialized_start=2022
+  _globals['_TRIGGERSCHEDULEREQUEST']._serialized_end=2116
+  _globals['_TRIGGERSCHEDULERESPONSE']._serialized_start=2118
+  _globals['_TRIGGERSCHEDULERESPONSE']._serialized_end=2201
+  _globals['_BACKFILLSCHEDULEREQUEST']._serialized_start=2204
+  _globals['_BACKFILLSCHEDULEREQUEST']._serialized_end=2344
+  _globals['_BACKFILLSCHEDULERESPONSE']._serialized_start=2346
+  _globals['_BACKFILLSCHEDULERESPONSE']._serialized_end=2428
+  _globals['_DELETESCHEDULEREQUEST']._serialized_start=2430
+  _globals['_DELETESCHEDULEREQUEST']._serialized_end=2508
+  _globals['_DELETESCHEDULERESPONSE']._serialized_start=2510
+  _globals['_DELETESCHEDULERESPONSE']._serialized_end=2576
+  _globals['_FIRESCHEDULEREQUEST']._serialized_start=2579
+  _globals['_FIRESCHEDULEREQUEST']._serialized_end=2756
+  _globals['_FIRESCHEDULERESPONSE']._serialized_start=2758
+  _globals['_FIRESCHEDULERESPONSE']._serialized_end=2780
+  _globals['_SCHEDULES']._serialized_start=2915
+  _globals['_SCHEDULES']._serialized_end=3526
 # @@protoc_insertion_point(module_scope)

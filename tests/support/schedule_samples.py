@@ -6,12 +6,15 @@ from google.protobuf.message import Message
 
 from coord.codec.kinds import CommandKind as K
 from coord.core.batch import Command
+from coord.core.mailboxes.settings import SetAgent
 from coord.core.schedules import commands
 from coord.core.schedules.firing import FireSchedule
 from coord.core.schedules.records import Timing
+from coord.core.scheduling.commands import SetLimit
+from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.spec import TaskSpec
+from coord.pb import deployment_pb2, mailbox_pb2, scheduling_pb2, task_spec_pb2, workflow_pb2
 from coord.pb import schedule_pb2 as pb
-from coord.pb import task_spec_pb2, workflow_pb2
 from tests.support.workflow_samples import HEADER
 
 SCHEDULE_SAMPLES: dict[K, tuple[Message, Command]] = {
@@ -93,5 +96,29 @@ OTHER_SCHEDULE_FIELDS: list[tuple[K, Message, Command]] = [
         K.FIRE_SCHEDULE,
         pb.FireScheduleRequest(name="s", backfill=True, problem="p"),
         FireSchedule("s", 0, backfill=True, problem="p"),
+    ),
+]
+
+_MESSAGE = deployment_pb2.AppVersion(name="2", queues=["q"], types=["t"])
+_VERSION = AppVersion("2", ("q",), ("t",))
+
+# The declarations of a version.
+DECLARER_FIELDS: list[tuple[K, Message, Command]] = [
+    (
+        K.SET_MAILBOX_AGENT,
+        mailbox_pb2.SetMailboxAgentRequest(header=HEADER, name="a", version=_MESSAGE),
+        SetAgent("a", None, _VERSION),
+    ),
+    (
+        K.SET_LIMIT,
+        scheduling_pb2.SetLimitRequest(header=HEADER, name="l", version=_MESSAGE),
+        SetLimit("l", version=_VERSION),
+    ),
+    (
+        K.PUT_SCHEDULE,
+        pb.PutScheduleRequest(
+            header=HEADER, name="s", version=_MESSAGE, same_as=pb.ScheduleSpec(every_ms=100)
+        ),
+        commands.PutSchedule("s", Timing(), version=_VERSION, same_as=Timing(every_ms=100)),
     ),
 ]

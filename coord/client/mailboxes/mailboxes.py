@@ -10,6 +10,7 @@ from typing import Any
 from coord import clock
 from coord.client.blobs.large_values import upload_value
 from coord.client.context import ClientContext
+from coord.client.deployments import declarer
 from coord.client.durations import Duration, to_ms
 from coord.client.mailboxes.calls import REPLY, SEND, SERVICE, write
 from coord.client.mailboxes.types import (
@@ -292,7 +293,7 @@ class Mailboxes:
         mailbox already has one. None removes the declaration, and leaves running tasks alone.
         Workers call this for each `@agent.mailbox`."""
         task = None if spec is None else spec_message(spec)
-        await write(self._core, SET_AGENT, timeout_ms, name=name, task=task)
+        await write(self._core, SET_AGENT, timeout_ms, name=name, task=task, version=declarer())
 
     async def agents(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None

@@ -8,6 +8,7 @@ from datetime import datetime, tzinfo
 from typing import Any, Final
 
 from coord.client.context import ClientContext
+from coord.client.deployments import declarer
 from coord.client.durations import Duration, to_ms
 from coord.client.schedules.types import OVERLAPS, Overlap, Schedule, overlap_number, unix_ms_of
 from coord.client.task_spec import TaskSpec
@@ -110,8 +111,12 @@ class Schedules:
                 "options of a task in its TaskSpec"
             )
 
+        version = declarer()
+
         def build(header: RequestHeader) -> pb.PutScheduleRequest:
-            return pb.PutScheduleRequest(header=header, name=name, spec=spec, paused=paused)
+            return pb.PutScheduleRequest(
+                header=header, version=version, name=name, spec=spec, paused=paused
+            )
 
         try:
             return (await self._core.write(PUT_SCHEDULE, build, timeout_ms)).outcome

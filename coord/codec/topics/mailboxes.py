@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.codec.deployments import app_version_in
 from coord.codec.lookup import Lookup, ReplyBuilder
 from coord.codec.row import Kind, row_of
 from coord.codec.tasks.journal_entries import call_in, recorded_message
@@ -56,7 +57,7 @@ def _reply(m: pb.ReplyMessageRequest) -> ReplyToRequest:
 
 
 def _agent(m: pb.SetMailboxAgentRequest) -> SetAgent:
-    return SetAgent(m.name, spec_in(m.task) if m.HasField("task") else None)
+    return SetAgent(m.name, spec_in(m.task) if m.HasField("task") else None, app_version_in(m))
 
 
 def _encoder(response: Any) -> ReplyBuilder:

@@ -13,6 +13,7 @@ from coord.core.base.refusal import Reason, Rejected, limit_exceeded, refuse
 from coord.core.base.request import Done
 from coord.core.base.sentences import Values
 from coord.core.deployments.moving import continue_moves, gang_of, has_moves
+from coord.core.deployments.promotion import follow_shares
 from coord.core.deployments.state import (
     DeploymentTables,
     Move,
@@ -83,6 +84,7 @@ def _set_deployment(
         if one.share:
             one.set_revision = revision
     versions.index_shares(ctx.namespace)
+    follow_shares(ctx, tables, version)
     return Done(revision)
 
 

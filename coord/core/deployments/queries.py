@@ -22,6 +22,7 @@ class DeploymentInfo(NamedTuple):
     workers: int
     tasks: int
     workflows: int
+    standby: bool
 
 
 def list_deployments(state: State, namespace: str) -> list[DeploymentInfo]:
@@ -36,7 +37,11 @@ def list_deployments(state: State, namespace: str) -> list[DeploymentInfo]:
     found = []
     for name, queues, share in rows:
         use = versions.use_of(namespace, name)
-        found.append(DeploymentInfo(name, queues, share, use.workers, use.tasks, use.workflows))
+        version = versions.known.get((namespace, name))
+        standby = version is not None and (versions.leader(version) or version) is not version
+        found.append(
+            DeploymentInfo(name, queues, share, use.workers, use.tasks, use.workflows, standby)
+        )
     return found
 
 

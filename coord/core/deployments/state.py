@@ -10,6 +10,11 @@ from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.mailboxes.settings import apply_declared_agent
+from coord.core.schedules.changes import apply_declared
+from coord.core.scheduling.declarations import (
+    Declared,
+)
 from coord.core.scheduling.versions import VERSIONS_LEVEL, Versions, version_in
 from coord.core.state import State
 from coord.core.workflows.state.records import TERMINAL
@@ -33,28 +38,35 @@ class Move:
 class DeploymentTables:
     """The versions, and the moves that later entries continue."""
 
-    __slots__ = ("flows", "moves", "tasks", "versions")
+    __slots__ = ("flows", "moves", "parts", "tasks", "versions")
 
-    def __init__(self, flows: FlowTables) -> None:
+    def __init__(self, parts: Mapping[str, Any]) -> None:
+        self.parts = parts  # the tables of schedules and mailboxes may not exist yet
+        flows: FlowTables = parts["workflows"]
         self.flows = flows
         self.tasks = flows.tasks
         self.versions = flows.tasks.scheduling.versions
+        appliers = self.versions.declarations.appliers
+        appliers[Declared.SCHEDULE] = lambda *given: apply_declared(parts["schedules"], *given)
+        appliers[Declared.AGENT] = lambda *given: apply_declared_agent(parts["mailboxes"], *given)
         # By the revisions of their requests, which is the order in which they are carried out.
         self.moves: Table[int, Move] = Table("version_moves", _encode, _decode, place=710)
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.versions.known, self.moves]
+        return [self.versions.known, self.versions.declarations.rows, self.moves]
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> DeploymentTables:
     """Return empty tables."""
-    return DeploymentTables(parts["workflows"])
+    return DeploymentTables(parts)
 
 
 def tables_size(tables: DeploymentTables) -> int:
     """Return the bytes of all rows."""
-    return tables.versions.size + len(tables.moves) * _MOVE_BYTES
+    return (
+        tables.versions.size + tables.versions.declarations.size + len(tables.moves) * _MOVE_BYTES
+    )
 
 
 def _encode(revision: int, move: Move) -> Row:
@@ -81,6 +93,7 @@ def rebuild(ctx: Context, tables: DeploymentTables) -> None:
     versions = tables.versions
     versions.exist = len(versions.known) > 0
     versions.size = sum([one.size for one in versions.known.values()])
+    versions.declarations.size = sum([one.size for one in versions.declarations.rows.values()])
     for namespace in dict.fromkeys([name[0] for name in versions.known]):
         versions.index_shares(namespace)
     _count_uses(tables, versions)
@@ -97,3 +110,8 @@ def check(state: State) -> None:
     invariant(versions.size == sum([one.size for one in known]), "size of versions", versions.size)
     routed = sorted([one.name for listed in versions.routed.values() for one in listed])
     invariant(routed == sorted([one.name for one in known if one.share]), "shares", routed)
+    declarations = versions.declarations
+    size = sum([one.size for one in declarations.rows.values()])
+    invariant(size == declarations.size, "size of declarations", declarations.size)
+    for key in declarations.rows:
+        invariant(key[:2] in versions.known, "a declaration has a version", key)

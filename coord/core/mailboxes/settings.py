@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, beginning_with, only
 from coord.core.base.bounds import check_bytes, invalid
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
-from coord.core.base.names import end_of
+from coord.core.base.names import Name, end_of
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.domain import CommandSpec
+from coord.core.base.table import GivenRow
+from coord.core.domain import CommandSpec, Trim
 from coord.core.mailboxes.state import (
     GROUP_PREFIX,
     MEMBER_BYTES,
@@ -25,12 +26,20 @@ from coord.core.mailboxes.state import (
 )
 from coord.core.mailboxes.storing import validate_mailbox
 from coord.core.mailboxes.waking import instance_spec, sweep
+from coord.core.scheduling.declarations import (
+    DECLARATIONS_LEVEL,
+    Declaration,
+    Declared,
+    without_declarer,
+)
+from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.topics.records import TOPIC_PREFIX
+from coord.core.workflows.state.rows import spec_in_row, spec_row
 from coord.pointers import STRAY_MARK, is_pointer
 
 MAX_MEMBERS: Final = 1_000  # of one group
@@ -108,6 +117,7 @@ class SetAgent:
 
     name: str
     task: TaskSpec | None
+    version: AppVersion | None = field(default=None, hash=False)  # that declares it
 
 
 def _validate_agent(command: SetAgent, level: int) -> Rejected | None:
@@ -124,6 +134,7 @@ def _validate_agent(command: SetAgent, level: int) -> Rejected | None:
         return invalid("task.payload", f"task.payload {STRAY_MARK}")
     # The row holds the payload itself, so it must be too small for the value store.
     refused = check_bytes("task.payload", spec.payload, LIMITS.min_referenced_bytes - 1)
+    refused = refused or check_app_version(command.version)
     return refused or check_spec(instance_spec(spec, command.name))
 
 
@@ -136,6 +147,25 @@ def _set_agent(ctx: Context, tables: MailboxTables, command: SetAgent) -> Reject
         refused = check_room(ctx, tables.tasks, 0, agent_size(Agent(spec)))
         if refused is not None:
             return refused
+    if spec is not None and command.version is not None:
+        versions = tables.tasks.scheduling.versions
+        declared = Declaration(spec_row(spec), agent_size(Agent(spec)), old is None)
+        applies = versions.record(ctx, command.version, Declared.AGENT, name[1], declared)
+        if isinstance(applies, Rejected):
+            return applies
+        if not applies:
+            return Done(ctx.next_revision())
+    return _replace_agent(ctx, tables, name, spec)
+
+
+def apply_declared_agent(tables: MailboxTables, ctx: Context, name: Name, row: GivenRow) -> None:
+    """Apply a declaration whose rights and quotas were checked when it was made."""
+    _replace_agent(ctx, tables, name, spec_in_row(row))
+
+
+def _replace_agent(ctx: Context, tables: MailboxTables, name: Name, spec: TaskSpec | None) -> Done:
+    agents = tables.agents
+    old = agents.get(name)
     if old is not None:
         tables.account(name[0], -agent_size(agents.remove(name)))
     if spec is None:
@@ -190,4 +220,5 @@ SET_AGENT: Final = CommandSpec(
     ),
     validate=_validate_agent,
     grows=_declares,
+    trims=(Trim(DECLARATIONS_LEVEL, without_declarer, optional=True),),
 )

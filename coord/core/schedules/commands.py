@@ -6,7 +6,7 @@ start them directly."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -23,7 +23,8 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
-from coord.core.domain import CommandSpec, Domain, always
+from coord.core.domain import CommandSpec, Domain, Trim, always
+from coord.core.schedules.changes import begin_change, continue_from_now, end_change, store
 from coord.core.schedules.errors import SENTENCES, backfill_is_open, run_is_open, schedule_not_found
 from coord.core.schedules.firing import FIRE
 from coord.core.schedules.records import (
@@ -34,6 +35,7 @@ from coord.core.schedules.records import (
     Schedule,
     Target,
     Timing,
+    encode_schedule,
     share_settings,
     target_of_task,
 )
@@ -47,6 +49,12 @@ from coord.core.schedules.state import (
     tables_size,
 )
 from coord.core.scheduling.admission import unknown_limit
+from coord.core.scheduling.declarations import (
+    DECLARATIONS_LEVEL,
+    Declaration,
+    Declared,
+)
+from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
@@ -84,23 +92,6 @@ def _validate_name(command: Any, level: int) -> Rejected | None:
     return validate_name("name", command.name)
 
 
-def _begin_change(tables: ScheduleTables, found: Schedule) -> Schedule:
-    tables.leave(found)
-    return tables.schedules.edit(found.name)
-
-
-def _end_change(ctx: Context, tables: ScheduleTables, schedule: Schedule) -> Done:
-    schedule.mod_revision = ctx.next_revision()
-    tables.enter(schedule)
-    return Done(ctx.revision)
-
-
-def _continue_from_now(ctx: Context, schedule: Schedule) -> None:
-    """Drop overdue times. The position never moves back, even if the clock has."""
-    schedule.after_ms = max(schedule.after_ms, ctx.wall_ms)
-    schedule.next_ms = schedule.retry_ms = 0
-
-
 # ---- put
 
 
@@ -125,10 +116,12 @@ class PutSchedule:
     catch_up_ms: int | None = None
     jitter_ms: int = 0
     paused: bool = False
+    version: AppVersion | None = field(default=None, hash=False)  # that declares it
+    same_as: Timing | None = field(default=None, hash=False)  # it has the same due times
 
 
 class SchedulePut(NamedTuple):
-    """`outcome`: "created", "updated" or "unchanged"."""
+    """`outcome`: "created", "updated", "unchanged" or "deferred"."""
 
     outcome: str
     revision: int
@@ -141,6 +134,7 @@ def _validate_put(command: PutSchedule, level: int) -> Rejected | None:
     return (
         validate_name("name", command.name)
         or _validate_timing(command.timing)
+        or check_app_version(command.version)
         or check_range("catch_up_ms", catch_up_ms, _MIN_CATCH_UP_MS, LIMITS.max_duration_ms)
         or check_duration("jitter_ms", command.jitter_ms)
         or _validate_target(command.task, command.workflow)
@@ -235,10 +229,6 @@ def _check_quotas(
     return check_room(ctx, tables.tasks, 0, growth) if growth > 0 else None
 
 
-def _settings(one: Schedule) -> tuple[Any, ...]:
-    return (one.timing, one.policy, one.target, one.payload, one.author)
-
-
 def _put(ctx: Context, tables: ScheduleTables, command: PutSchedule) -> Rejected | SchedulePut:
     name, target, payload = ctx.name(command.name), _target_in(command), _payload_in(command)
     refused = _check_references(ctx, tables, target)
@@ -251,23 +241,36 @@ def _put(ctx: Context, tables: ScheduleTables, command: PutSchedule) -> Rejected
     refused = _check_quotas(ctx, tables, found, new)
     if refused is not None:
         return refused
-    if found is None:
-        schedule, new.pause = new, "" if command.paused else None
-        tables.schedules.insert(name, schedule)
-    elif _settings(found) == _settings(new):
-        return SchedulePut("unchanged", ctx.revision)
-    else:
-        schedule = _begin_change(tables, found)
-        if schedule.timing != new.timing:
-            _continue_from_now(ctx, schedule)
-            schedule.backfill = None
-        schedule.timing, schedule.policy, schedule.target = new.timing, new.policy, new.target
-        schedule.payload, schedule.author = new.payload, new.author
-        schedule.retry_ms = 0
-    _end_change(ctx, tables, schedule)
-    if ctx.rules is not None:  # only changes are audited: every worker that starts sends a put
+    new.pause = "" if command.paused else None
+    outcome = "deferred"
+    applies = command.version is None or _declare(ctx, tables, command.version, new)
+    if isinstance(applies, Rejected):
+        return applies
+    if applies:
+        if found is not None and found.timing == command.same_as:
+            new.timing = found.timing
+        outcome = store(ctx, tables, new, "" if command.version is None else command.version.name)
+    if outcome != "unchanged" and ctx.rules is not None:  # every worker that starts sends a put
         ctx.rules.record_managing(command)
-    return SchedulePut("created" if found is None else "updated", ctx.revision)
+    return SchedulePut(outcome, ctx.revision)
+
+
+def _declare(
+    ctx: Context, tables: ScheduleTables, declarer: AppVersion, new: Schedule
+) -> Rejected | bool:
+    """Keep a schedule for a version, and return whether it applies now."""
+    versions, name = tables.tasks.scheduling.versions, new.name
+    declared = Declaration(encode_schedule(name, new), new.size, name not in tables.schedules)
+    applies = versions.record(ctx, declarer, Declared.SCHEDULE, name[1], declared)
+    stored = tables.flows.definitions.get(ctx.name(new.target.definition))
+    if stored is not None and not isinstance(applies, Rejected):
+        version = versions.known[ctx.name(declarer.name)]
+        versions.note_definition(ctx, version, stored.definition.name, stored.digest)
+    return applies
+
+
+def _without_level_9(command: PutSchedule) -> None:
+    command.version = command.same_as = None
 
 
 def _exists(state: State, namespace: str, command: PutSchedule) -> bool:
@@ -282,6 +285,7 @@ PUT: Final = CommandSpec(
     validate=_validate_put,
     grows=always,
     continues=_exists,
+    trims=(Trim(DECLARATIONS_LEVEL, _without_level_9, optional=True),),
 )
 
 
@@ -306,11 +310,11 @@ def _pause(ctx: Context, tables: ScheduleTables, command: PauseSchedule) -> Reje
     found = tables.schedules.get(ctx.name(command.name))
     if found is None:
         return schedule_not_found(command.name)
-    schedule = _begin_change(tables, found)
+    schedule = begin_change(tables, found)
     schedule.pause = command.reason or schedule.pause or ""
     if schedule.backfill is not None:
         schedule.backfill = schedule.backfill._replace(held=True)
-    return _end_change(ctx, tables, schedule)
+    return end_change(ctx, tables, schedule)
 
 
 PAUSE: Final = CommandSpec(
@@ -334,12 +338,12 @@ def _resume(ctx: Context, tables: ScheduleTables, command: ResumeSchedule) -> Re
         return schedule_not_found(command.name)
     if found.pause is None:
         return Done(ctx.revision)
-    schedule = _begin_change(tables, found)
+    schedule = begin_change(tables, found)
     schedule.pause = None
-    _continue_from_now(ctx, schedule)
+    continue_from_now(ctx, schedule)
     if schedule.backfill is not None:
         schedule.backfill = schedule.backfill._replace(held=False)
-    return _end_change(ctx, tables, schedule)
+    return end_change(ctx, tables, schedule)
 
 
 RESUME: Final = CommandSpec(
@@ -403,7 +407,7 @@ def _trigger(
     previous = tables.open_run(found)
     if previous is not None and not command.force:
         return run_is_open(command.name, run_id_of(previous))
-    schedule = _begin_change(tables, found)
+    schedule = begin_change(tables, found)
     run = start_run(ctx, tables, schedule, ctx.wall_ms, is_backfill=False)
     if isinstance(run, Rejected):
         tables.enter(schedule)
@@ -411,7 +415,7 @@ def _trigger(
     if previous is None:  # a forced run is outside the overlap policy
         schedule.last_run = run
     schedule.retry_ms = 0
-    _end_change(ctx, tables, schedule)
+    end_change(ctx, tables, schedule)
     return ScheduleTriggered(run_id_of(run), ctx.revision)
 
 
@@ -475,9 +479,9 @@ def _backfill(
             return invalid("start_unix_ms", "a backfill must start in the past")
         end_ms = backfill_end_ms(found, command, ctx.wall_ms)
         backfill = Backfill(command.start_unix_ms - 1, end_ms, author_in(ctx))
-    schedule = _begin_change(tables, found)
+    schedule = begin_change(tables, found)
     schedule.backfill = backfill
-    return BackfillBegun(end_ms, _end_change(ctx, tables, schedule).revision)
+    return BackfillBegun(end_ms, end_change(ctx, tables, schedule).revision)
 
 
 BACKFILL: Final = CommandSpec(

@@ -94,6 +94,7 @@ def _fire(ctx: Context, tables: ScheduleTables, command: FireSchedule) -> Reject
         _fire_backfill(ctx, tables, schedule, command)
     else:
         _fire_regular(ctx, tables, schedule, command)
+    schedule.earlier = tuple([one for one in schedule.earlier if one[1] > schedule.after_ms])
     schedule.mod_revision = ctx.next_revision()
     tables.enter(schedule)
     return Done(ctx.revision)

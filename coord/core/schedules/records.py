@@ -94,6 +94,7 @@ class Backfill(NamedTuple):
     author: Author | None
     held: bool = False
     retry_ms: int = 0
+    timing: Timing | None = None  # with which it began, if the schedule's has changed since
 
 
 @dataclass(slots=True)
@@ -117,6 +118,7 @@ class Schedule:
     last_run: Run | None = None
     problem: Problem | None = None
     backfill: Backfill | None = None
+    earlier: tuple[tuple[Timing, int], ...] = ()  # timings of overdue times, each with its end
     wake_ms: int = NEVER  # derived: its place in `ScheduleTables.agenda`
 
     def start_ms(self, due_ms: int) -> int:
@@ -204,7 +206,9 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
             backfill.held,
             backfill.retry_ms,
         )
-    return (
+        if backfill.timing is not None:
+            backfill_row = (*backfill_row, tuple(backfill.timing))
+    row = (
         name_row(name),
         tuple(one.timing),
         tuple(one.policy),
@@ -223,6 +227,8 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
         problem_row,
         backfill_row,
     )
+    earlier = tuple([(tuple(timing), end_ms) for timing, end_ms in one.earlier])
+    return (*row, earlier) if earlier else row
 
 
 def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
@@ -230,14 +236,18 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
     target = Target(definition, _pairs(options), _pairs(labels), needs and decode_needs(needs))
     name, timing, policy = name_in_row(row[0]), Timing(*row[1]), Policy(*row[2])
     one = Schedule(name, timing, policy, target, row[4], _author(row[5]), *row[6:14])
-    run, problem, backfill = row[14:]
+    run, problem, backfill = row[14:17]
+    if len(row) > 17:
+        one.earlier = tuple([(Timing(*old), end_ms) for old, end_ms in row[17]])
     if run is not None:
         one.last_run = Run(*run)
     if problem is not None:
         refusal = Rejected(Reason(problem[0]), problem[1], _pairs(problem[2]))
         one.problem = Problem(refusal, problem[3])
     if backfill is not None:
-        one.backfill = Backfill(backfill[0], backfill[1], _author(backfill[2]), *backfill[3:])
+        one.backfill = Backfill(backfill[0], backfill[1], _author(backfill[2]), *backfill[3:5])
+        if len(backfill) > 5:
+            one.backfill = one.backfill._replace(timing=Timing(*backfill[5]))
     share_settings(one)
     return name, one
 

@@ -5,9 +5,10 @@ use than a changed limit allows, or than a worker still offers, no task starts u
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
@@ -19,12 +20,19 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
-from coord.core.base.limits import LIMITS
+from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_not_found, session_required
 from coord.core.base.request import Done, labels_of
+from coord.core.base.table import GivenRow
 from coord.core.domain import CommandSpec, Domain, Holding, Trim
 from coord.core.scheduling import legacy
+from coord.core.scheduling.declarations import (
+    DECLARATIONS_LEVEL,
+    Declaration,
+    Declared,
+    without_declarer,
+)
 from coord.core.scheduling.errors import SENTENCES, limit_has_no_keys, limit_not_found
 from coord.core.scheduling.invariants import check
 from coord.core.scheduling.limits import limits, rates
@@ -44,7 +52,12 @@ from coord.core.scheduling.state import (
     worker_for_edit,
     worker_size,
 )
-from coord.core.scheduling.versions import VERSION_LABEL, VERSIONS_LEVEL, AppVersion
+from coord.core.scheduling.versions import (
+    VERSION_LABEL,
+    VERSIONS_LEVEL,
+    AppVersion,
+    check_app_version,
+)
 from coord.core.sessions.liveness import is_open_here
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
@@ -80,6 +93,7 @@ class SetLimit:
     open_ms: int = 0
     window_ms: int = 0
     by: str = ""  # the label of tasks that tells the keys of the limit apart; none: it has no keys
+    version: AppVersion | None = field(default=None, hash=False)  # that declares it
 
 
 def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
@@ -96,7 +110,11 @@ def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
         refused = _validate_budget(command)
     if refused is None and command.has_breaker:
         refused = _validate_breaker(command)
-    return refused or validate_name("by", command.by, empty_allowed=True)
+    return (
+        refused
+        or validate_name("by", command.by, empty_allowed=True)
+        or check_app_version(command.version)
+    )
 
 
 def _at_least_one(field: str, value: int, most: int) -> Rejected | None:
@@ -125,12 +143,37 @@ def _validate_breaker(command: SetLimit) -> Rejected | None:
 
 def _set_limit(ctx: Context, tables: SchedulingTables, command: SetLimit) -> Rejected | Done:
     name = ctx.name(command.name)
+    if command.version is not None and command.has_rate:
+        rate = Declaration((command.rate, command.period_ms, command.burst))
+        applies = tables.versions.record(ctx, command.version, Declared.RATE, name[1], rate)
+        if isinstance(applies, Rejected):
+            return applies
+        if name in tables.limits:
+            if applies:
+                _apply_rate(tables, ctx, name, rate.row)
+            return Done(ctx.next_revision())
     if name not in tables.limits:
         most = ctx.limits.max_limits
         if len(tables.limits) >= most:
             return limit_exceeded("named_limits", most)
         tables.limits.insert(name, Limit(name))
-    limit, wanted = tables.limits.edit(name), limit_in(name, command)
+    return _change_limit(ctx, tables, limit_in(name, command))
+
+
+def _apply_rate(tables: SchedulingTables, ctx: Context, name: Name, row: GivenRow) -> None:
+    """Apply a declared rate. The other parts of the limit stay as an operator has set them."""
+    old = tables.limits.get(name)
+    if old is not None and old.budget is None:
+        command = SetLimit(name[1], old.slots, True, row[0], row[1], row[2], by=old.by)
+        wanted = limit_in(name, command)
+        wanted.breaker = old.breaker
+        if not limits.are_alike(old, wanted):
+            _change_limit(ctx, tables, wanted)
+
+
+def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Done:
+    name = wanted.name
+    limit = tables.limits.edit(name)
     if limit.by or wanted.by:
         _set_keyed(ctx, tables, limit, wanted)
     else:
@@ -172,7 +215,10 @@ SET_LIMIT: Final = CommandSpec(
     access=Access("coord.v1.Scheduling/SetLimit", _MANAGES_LIMIT, _name),
     validate=_validate_set_limit,
     legacy_digest=legacy.set_limit_digest,
-    trims=(Trim(legacy.KEYS_LEVEL, legacy.without_label),),
+    trims=(
+        Trim(legacy.KEYS_LEVEL, legacy.without_label),
+        Trim(DECLARATIONS_LEVEL, without_declarer, optional=True),
+    ),
 )
 
 
@@ -302,6 +348,8 @@ def _set_worker(ctx: Context, tables: SchedulingTables, command: SetWorker) -> R
     tables.workers_size -= worker_size(worker)
     tables.versions.count(ctx.namespace, worker.version, workers=-1)
     tables.versions.count(ctx.namespace, command.version, workers=1)
+    if worker.version != command.version:
+        tables.versions.elect(ctx, ctx.name(command.version or worker.version))
     worker.version = command.version
     taken = {name: amount - worker.free[name] for name, amount in worker.resources}
     taken |= {name: -free for name, free in worker.free.items() if name not in taken}
@@ -382,6 +430,7 @@ def _remove_worker(
     worker, session = tables.workers.remove(session_id), tables.sessions.sessions[session_id]
     tables.workers_size -= worker_size(worker)
     tables.versions.count(session.namespace, worker.version, workers=-1)
+    tables.versions.elect(ctx, (session.namespace, worker.version))
     if worker.code:  # other workers may try the payloads that it has rejected
         tables.sessions.workers_version += 1
         for queue in session.queues:
@@ -397,9 +446,15 @@ def _rebuild(ctx: Context, tables: SchedulingTables) -> None:
     rebuild_keys(ctx, tables)
 
 
+def _make_tables(bounds: Limits, parts: Mapping[str, Any]) -> SchedulingTables:
+    tables = make_tables(bounds, parts)
+    tables.versions.declarations.appliers[Declared.RATE] = partial(_apply_rate, tables)
+    return tables
+
+
 SCHEDULING: Final = Domain(
     "scheduling",
-    tables=make_tables,
+    tables=_make_tables,
     commands=(SET_LIMIT, DELETE_LIMIT, PAUSE_LIMIT, SET_WORKER, DRAIN_WORKER),
     rebuild=_rebuild,
     sentences=SENTENCES,

@@ -24,6 +24,13 @@ from coord.core.base.names import Name, end_of, name_in_row, name_row
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.scheduling.declarations import (
+    DECLARATIONS_LEVEL,
+    MAX_DECLARATIONS,
+    Declaration,
+    Declarations,
+    Declared,
+)
 from coord.core.scheduling.needs import Demands, Needs, Op, Term, with_demands
 
 VERSIONS_LEVEL: Final = 8
@@ -57,6 +64,8 @@ class Version:
     share: int = 0
     started: int = 0
     set_revision: int = 0
+    is_current: bool = False  # its declarations are in effect
+    is_recorded: bool = False  # the cluster has kept its declarations from the start
 
     def handles(self, queue: str, kind: str) -> bool:
         """Return whether tasks of this queue and type are for this version's application."""
@@ -87,10 +96,11 @@ class Use:
 class Versions:
     """The versions of all namespaces. `coord.core.deployments` lists the table."""
 
-    __slots__ = ("exist", "known", "routed", "size", "uses")
+    __slots__ = ("declarations", "exist", "known", "routed", "size", "uses")
 
     def __init__(self) -> None:
         self.known: Table[Name, Version] = Table("versions", _encode, _decode, place=700)
+        self.declarations = Declarations()
         # ---- derived
         self.exist = False  # `known` has rows; every submit and claim asks this
         self.routed: dict[str, list[Version]] = {}  # those with a share, by namespace
@@ -180,6 +190,7 @@ class Versions:
             refused = self._make_room(name[0])
             if refused is not None:
                 return refused
+            version.is_recorded = ctx.level >= DECLARATIONS_LEVEL
             self.known.insert(name, version)
             self.exist = True
         else:
@@ -188,6 +199,79 @@ class Versions:
         self.size += version.size
         ctx.next_revision()
         return version
+
+    def peers(self, version: Version) -> list[Version]:
+        """Return all versions of a version's application."""
+        known = self.of_namespace(version.name[0])
+        return [one for one in known if one is version or one.overlaps(version)]
+
+    def leader(self, version: Version) -> Version | None:
+        """Return the version of an application with the largest share; the older one in a tie."""
+        routed = self.routed.get(version.name[0], ())
+        peers = [one for one in routed if one is version or one.overlaps(version)]
+        return max(peers, key=lambda one: (one.share, -one.create_revision), default=None)
+
+    def elect(self, ctx: Context, name: Name, *, is_declaring: bool = False) -> None:
+        """Determine the current version of an application, and apply its declarations if it has
+        changed. Without shares, it is the newest one that has workers or is declaring now."""
+        version = self.known.get(name)
+        if version is None or ctx.level < DECLARATIONS_LEVEL:
+            return
+        peers = self.peers(version)
+        live = [one for one in peers if self.use_of(*one.name).workers]
+        live += [version] if is_declaring else []
+        newest = max(live, key=lambda one: one.create_revision, default=None)
+        current = self.leader(version) or newest
+        changed = [one for one in peers if one.is_current != (one is current)]
+        if current is not None and changed:
+            for one in changed:
+                self.known.edit(one.name).is_current = one is current
+            self.declarations.apply(ctx, current.name)
+
+    def record(
+        self, ctx: Context, declarer: AppVersion, kind: Declared, name: str, new: Declaration
+    ) -> Rejected | bool:
+        """Keep a declaration for its version, and return whether the caller must apply it now."""
+        version = self.declare(ctx, declarer, Verb.SUBMIT)
+        if isinstance(version, Rejected):
+            return version
+        self.elect(ctx, version.name, is_declaring=True)
+        is_first = self.declarations.get(version.name, kind, name) is None
+        if not self.declarations.keep(version.name, kind, name, new) and not version.is_current:
+            return limit_exceeded("declarations_of_one_version", MAX_DECLARATIONS)
+        if version.is_current or not new.is_addition:
+            return version.is_current
+        if self.leader(version) is None:
+            return is_first
+        return kind is Declared.AGENT and version.share > 0  # its runs may send to the agent
+
+    def note_definition(self, ctx: Context, version: Version, name: str, digest: str) -> None:
+        """Record which definition of a workflow a version uses."""
+        new = Declaration((digest,))
+        known = self.declarations.get(version.name, Declared.WORKFLOW, name)
+        if ctx.level >= DECLARATIONS_LEVEL and known != new:
+            self.declarations.keep(version.name, Declared.WORKFLOW, name, new)
+
+    def definition_in_effect(self, name: Name, digests: list[str]) -> str:
+        """Choose among the definitions of a workflow, which are listed oldest first. The latest
+        applies, unless it belongs to a version and the shares favor another version."""
+        if len(digests) == 1 or not self.routed.get(name[0]):
+            return digests[-1]
+        owners: dict[str, list[Version]] = {}
+        for one in self.of_namespace(name[0]):
+            found = self.declarations.get(one.name, Declared.WORKFLOW, name[1])
+            if found is not None:
+                owners.setdefault(str(found.row[0]), []).append(one)
+        for digest in reversed(digests):
+            leader = self.leader(owners[digest][0]) if digest in owners else None
+            if leader is None:
+                return digest
+            own = self.declarations.get(leader.name, Declared.WORKFLOW, name[1])
+            if own is not None and own.row[0] in digests:
+                return str(own.row[0])
+            if min([one.create_revision for one in owners[digest]]) < leader.create_revision:
+                return digest
+        return digests[-1]
 
     def _make_room(self, namespace: str) -> Rejected | None:
         """Evict the oldest versions that have no workers, no work and no share."""
@@ -201,6 +285,7 @@ class Versions:
             return limit_exceeded("versions", MAX_ALL_VERSIONS)
         for one in idle[: max(0, over, len(idle) - IDLE_VERSIONS_KEPT)]:
             self.size -= self.known.remove(one.name).size
+            self.declarations.purge(one.name)
         return None
 
 
@@ -239,7 +324,8 @@ def _is_pin(term: Term) -> bool:
 def _encode(_: Name, one: Version) -> Row:
     types = tuple([(queue, tuple(sorted(one.types[queue]))) for queue in sorted(one.types)])
     shares = (one.share, one.started, one.set_revision)
-    return (name_row(one.name), one.create_revision, types, *shares)
+    row = (name_row(one.name), one.create_revision, types, *shares)
+    return (*row, one.is_current, one.is_recorded) if one.is_current or one.is_recorded else row
 
 
 def _decode(row: GivenRow) -> tuple[Name, Version]:

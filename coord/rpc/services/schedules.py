@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import islice
 from typing import Final
 
@@ -22,8 +23,11 @@ from coord.core.schedules.queries import list_step, status_of
 from coord.core.schedules.records import NEVER, Schedule, Timing
 from coord.core.schedules.runs import run_id_of
 from coord.core.schedules.state import schedule_tables
+from coord.core.scheduling.declarations import (
+    DECLARATIONS_LEVEL,
+)
 from coord.core.workflows.state.tables import find_definition, flow_tables
-from coord.cron import CronError, calendar_of, check_cron
+from coord.cron import CronError, calendar_of, check_cron, normal_form
 from coord.pb import schedule_pb2 as pb
 from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import begins, named, reads
@@ -31,6 +35,7 @@ from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted
 from coord.rpc.status import refusal
 from coord.runtime import errors
+from coord.runtime.schedules.planning import regular_calendar
 
 MAX_BACKFILL_RUNS: Final = 100_000
 _PATH: Final = "/coord.v1.Schedules/"
@@ -64,8 +69,21 @@ class ScheduleService:
                 check_cron(command.timing.cron, command.timing.time_zone, backend.clock.wall_ms())
             except CronError as error:
                 raise _invalid(error) from None
+        if backend.state.level >= DECLARATIONS_LEVEL and not backend.is_repeat(request_id):
+            self._note_respelling(call, command)
         reply = accepted(await backend.submit(kind, call, command, request_id))
         return backend.respond(call, kind, command, reply)
+
+    def _note_respelling(self, call: Call, command: PutSchedule) -> None:
+        found = schedule_tables(self._backend.state).schedules.get((call.namespace, command.name))
+        if found is None or found.timing == command.timing:
+            return
+        with suppress(CronError):  # this node's tzdata lacks the stored zone
+            if normal_form(*found.timing) == normal_form(*command.timing):
+                request = pb.PutScheduleRequest.FromString(call.raw)
+                request.same_as.CopyFrom(pb.ScheduleSpec(**found.timing._asdict()))
+                call.rewrite(request)
+                command.same_as = found.timing
 
     async def backfill(self, call: Call) -> bytes:
         """Bound the size of a backfill, and report it."""
@@ -153,7 +171,7 @@ def _upcoming(schedule: Schedule, now_ms: int, count: int) -> list[int]:
         return [schedule.next_ms]
     after_ms = max(schedule.after_ms, now_ms) if is_paused else schedule.after_ms
     try:
-        return list(islice(calendar_of(*schedule.timing).after(after_ms), count))
+        return list(islice(regular_calendar(schedule).after(after_ms), count))
     except CronError:  # this node's tzdata lacks the zone
         return []
 

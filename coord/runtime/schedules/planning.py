@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from coord.core.schedules.firing import MAX_DUE_TIMES, FireSchedule
 from coord.core.schedules.records import Backfill, Overlap, Schedule
-from coord.cron import Calendar, CronError, calendar_of
+from coord.cron import Calendar, CronError, Spliced, calendar_of
 
 _EFFORT: Final = 200  # cron times that a step counts
 _COUNTED_MS: Final = 35 * 86_400_000  # before the catch-up window, for cron expressions
@@ -35,10 +35,21 @@ def plan(schedule: Schedule, now_ms: int) -> Plan:
         return Plan(empty, _EFFORT)
 
 
+def regular_calendar(schedule: Schedule) -> Calendar:
+    """Return the due times of a schedule, including those that an earlier timing left overdue."""
+    calendar = calendar_of(*schedule.timing)
+    for timing, end_ms in reversed(schedule.earlier):
+        calendar = Spliced(calendar_of(*timing), end_ms, calendar)
+    return calendar
+
+
 def _plan(
     schedule: Schedule, backfill: Backfill | None, command: FireSchedule, now_ms: int
 ) -> Plan:
-    calendar = calendar_of(*schedule.timing)
+    if backfill is None:
+        calendar = regular_calendar(schedule)
+    else:
+        calendar = calendar_of(*(backfill.timing or schedule.timing))
     may_start = backfill is not None or _pass_over(schedule, calendar, command, now_ms)
     overlap = schedule.policy.overlap
     one_by_one = overlap == Overlap.QUEUE or (backfill is not None and overlap != Overlap.ALLOW)

@@ -61,6 +61,17 @@ class Model:
     open: dict[int, bool] = field(default_factory=dict)  # whether it is a backfill's, by number
     skipped: int = 0
     missed: int = 0
+    owed: list[int] = field(default_factory=list)  # due times of earlier timings
+    retimed: int = 0
+
+    def retime(self, timing):
+        self.owed = sorted({*self.overdue, *[one for one in self.owed if one > self.handled]})
+        self.timing, self.retimed = timing, max(self.retimed, self.now)
+        if self.paused or not self.owed:
+            self.skip_to_now()
+
+    def skip_to_now(self):
+        self.handled, self.owed, self.retimed = max(self.handled, self.now), [], 0
 
     def times(self, after, until):
         minutes = range(after // MINUTE + 1, until // MINUTE + 1)
@@ -76,7 +87,8 @@ class Model:
 
     @property
     def overdue(self):
-        return [] if self.paused else self.times(self.handled, self.now)
+        owed = [one for one in self.owed if self.handled < one <= self.now]
+        return [] if self.paused else owed + self.times(max(self.handled, self.retimed), self.now)
 
     def settle(self):
         overdue = self.overdue
@@ -152,7 +164,7 @@ def act(rng: Random, model: Model, real: Real) -> None:  # noqa: C901
     elif action == "put":
         timing = rng.choice([model.timing, model.timing, *TIMINGS])
         if timing != model.timing:
-            model.timing, model.handled, model.backfill = timing, max(model.handled, model.now), []
+            model.retime(timing)
         model.overlap = rng.choice([model.overlap, rng.randrange(4)])
         real.put(timing, rng.randbytes(1), overlap=model.overlap, catch_up_ms=model.catch_up_ms)
     elif action == "pause":
@@ -161,7 +173,7 @@ def act(rng: Random, model: Model, real: Real) -> None:  # noqa: C901
     elif action == "resume":
         if model.paused:
             model.paused, model.backfill_held = False, False
-            model.handled = max(model.handled, model.now)
+            model.skip_to_now()
         real.do(ResumeSchedule("s"))
     elif action == "run":
         assert isinstance(real.do(TriggerSchedule("s")), Rejected) == model.busy
@@ -170,8 +182,7 @@ def act(rng: Random, model: Model, real: Real) -> None:  # noqa: C901
     elif action == "backfill":
         real.do(BackfillSchedule("s", cancel=True))
         start = model.now - rng.randrange(20 * MINUTE)
-        own = model.overdue
-        model.backfill = [one for one in model.times(start - 1, model.now) if one not in own]
+        model.backfill = model.times(start - 1, model.handled if model.overdue else model.now)
         model.backfill_held = False
         real.do(BackfillSchedule("s", start))
     elif action == "repeat" and real.sent:  # as a former leader would
@@ -212,7 +223,7 @@ def test_the_model_catches_a_position_that_follows_the_clock_back(monkeypatch):
     def from_now(ctx, schedule):
         schedule.after_ms, schedule.next_ms = ctx.wall_ms, 0
 
-    monkeypatch.setattr(commands, "_continue_from_now", from_now)
+    monkeypatch.setattr(commands, "continue_from_now", from_now)
     with pytest.raises(AssertionError):  # noqa: PT012
         for seed in range(24):
             compare(seed)

@@ -153,7 +153,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     keys = keys_for(ctx, tables, stored, command.input, caller)
     if isinstance(keys, Rejected):
         return keys
-    version = _version_of_start(ctx, tables, command, origin.version)
+    version = _version_of_start(ctx, tables, command, stored, origin.version)
     if isinstance(version, Rejected):
         return version
     wanted = f"w{ctx.revision + 1}"
@@ -208,7 +208,7 @@ def check_tasks(ctx: Context, tables: FlowTables, stored: Stored) -> Rejected | 
 
 
 def _version_of_start(
-    ctx: Context, tables: FlowTables, command: StartWorkflow, run: str
+    ctx: Context, tables: FlowTables, command: StartWorkflow, stored: Stored, run: str
 ) -> Rejected | str:
     """Return the version of a new workflow; "" if its first task decides."""
     versions = tables.tasks.scheduling.versions
@@ -217,6 +217,8 @@ def _version_of_start(
     own = versions.declare(ctx, command.version, Verb.SUBMIT)
     if isinstance(own, Rejected):
         return own
+    if command.definition == stored.digest:
+        versions.note_definition(ctx, own, stored.definition.name, stored.digest)
     inherited = versions.known.get(ctx.name(run))
     if inherited is not None and inherited.overlaps(own):
         return run

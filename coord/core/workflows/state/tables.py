@@ -258,12 +258,15 @@ def grow_graph(tables: FlowTables, workflow: Workflow) -> None:
 
 
 def find_definition(tables: FlowTables, namespace: str, name: str) -> Stored | None:
-    """Return a definition by its digest, or the newest one of a name; None if there is none."""
+    """Return a definition by its digest, or the one in effect for a name, or None."""
     stored = tables.definitions.get((namespace, name))
     if stored is not None and not stored.deleted:
         return stored
     digests = tables.versions.get((namespace, name))
-    return tables.definitions[namespace, digests[-1]] if digests else None
+    if not digests:
+        return None
+    digest = tables.tasks.scheduling.versions.definition_in_effect((namespace, name), digests)
+    return tables.definitions[namespace, digest]
 
 
 def find_workflow(tables: FlowTables, namespace: str, name: str) -> Workflow | None:

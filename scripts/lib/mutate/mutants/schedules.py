@@ -27,7 +27,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "a-resume-follows-the-clock-back",
-        "coord/core/schedules/commands.py",
+        "coord/core/schedules/changes.py",
         "max(schedule.after_ms, ctx.wall_ms)",
         "ctx.wall_ms",
         _CORE,

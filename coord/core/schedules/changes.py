@@ -1,0 +1,106 @@
+"""Changes to the settings of a schedule, by a put or because another version has become current."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from coord.core.base.context import Context
+from coord.core.base.names import Name
+from coord.core.base.request import Done
+from coord.core.base.table import GivenRow
+from coord.core.schedules.records import Schedule, decode_schedule
+from coord.core.schedules.state import ScheduleTables
+from coord.core.scheduling.declarations import DECLARATIONS_LEVEL
+from coord.core.tasks.spec import StoredOptions
+
+_MAX_EARLIER: Final = 16
+_UNDECLARED: Final = "not declared by version "  # begins the reason of a pause
+
+
+def begin_change(tables: ScheduleTables, found: Schedule) -> Schedule:
+    """Return a schedule for editing."""
+    tables.leave(found)
+    return tables.schedules.edit(found.name)
+
+
+def end_change(ctx: Context, tables: ScheduleTables, schedule: Schedule) -> Done:
+    """Give an edited schedule a new revision, and put it back on the agenda."""
+    schedule.mod_revision = ctx.next_revision()
+    tables.enter(schedule)
+    return Done(ctx.revision)
+
+
+def continue_from_now(ctx: Context, schedule: Schedule) -> None:
+    """Drop overdue times. The position never moves back, even if the clock has."""
+    schedule.after_ms = max(schedule.after_ms, ctx.wall_ms)
+    schedule.next_ms = schedule.retry_ms = 0
+    schedule.earlier = ()
+
+
+def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = "") -> str:
+    """Create a schedule or replace its settings. Return the outcome for `SchedulePut`."""
+    found = tables.schedules.get(new.name)
+    if found is None:
+        new.after_ms = ctx.wall_ms
+        tables.schedules.insert(new.name, new)
+        end_change(ctx, tables, new)
+        return "created"
+    was_retired = ctx.level >= DECLARATIONS_LEVEL and (found.pause or "").startswith(_UNDECLARED)
+    if _settings(found, ctx.level) == _settings(new, ctx.level) and not was_retired:
+        return "unchanged"
+    schedule = begin_change(tables, found)
+    if was_retired:
+        if schedule.pause != _UNDECLARED + version:  # otherwise its declaration was only late
+            continue_from_now(ctx, schedule)
+        schedule.pause = None
+    if schedule.timing != new.timing:
+        _end_timing(ctx, schedule)
+    schedule.timing, schedule.policy, schedule.target = new.timing, new.policy, new.target
+    schedule.payload, schedule.author = new.payload, new.author
+    schedule.retry_ms = 0
+    end_change(ctx, tables, schedule)
+    return "updated"
+
+
+def _settings(one: Schedule, level: int) -> tuple[Any, ...]:
+    """Return what a put compares. An option that spells out its default does not count."""
+    target: Any = one.target
+    if level >= DECLARATIONS_LEVEL and not target.definition:
+        given = dict(target.options)
+        defaults = StoredOptions()._asdict()
+        if given.get("backoff_initial_ms", 0) > defaults["backoff_max_ms"]:
+            del defaults["backoff_max_ms"]  # its default grows with the initial backoff
+        options = [pair for pair in target.options if defaults.get(pair[0]) != pair[1]]
+        target = target._replace(options=tuple(options))
+    return (one.timing, one.policy, target, one.payload, one.author)
+
+
+def _end_timing(ctx: Context, schedule: Schedule) -> None:
+    """Keep the present timing for the overdue times and for a backfill."""
+    if ctx.level < DECLARATIONS_LEVEL:
+        continue_from_now(ctx, schedule)
+        schedule.backfill = None
+        return
+    if schedule.backfill is not None and schedule.backfill.timing is None:
+        schedule.backfill = schedule.backfill._replace(timing=schedule.timing)
+    earlier = [one for one in schedule.earlier if one[1] > schedule.after_ms]
+    if schedule.pause is not None or (not earlier and schedule.next_ms > ctx.wall_ms):
+        continue_from_now(ctx, schedule)
+        return
+    if ctx.wall_ms > (earlier[-1][1] if earlier else schedule.after_ms):
+        earlier[_MAX_EARLIER - 1 :] = [(schedule.timing, ctx.wall_ms)]
+    schedule.earlier, schedule.next_ms = tuple(earlier), 0
+
+
+def apply_declared(tables: ScheduleTables, ctx: Context, name: Name, row: GivenRow) -> None:
+    """Apply a declaration whose rights and quotas were checked when it was made."""
+    store(ctx, tables, decode_schedule(row)[1])
+
+
+def retire(ctx: Context, tables: ScheduleTables, name: Name, version: str) -> None:
+    """Pause a schedule that the current version does not declare, until it is stored again."""
+    found = tables.schedules.get(name)
+    if found is not None and found.pause is None:
+        schedule = begin_change(tables, found)
+        schedule.pause = _UNDECLARED + version
+        end_change(ctx, tables, schedule)
