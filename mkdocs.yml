@@ -159,6 +159,7 @@ nav:
       - internals/decisions.md
       - internals/layers.md
       - internals/tables.md
+      - internals/lifecycle.md
       - internals/replication.md
       - internals/membership.md
       - internals/storage.md

@@ -23,7 +23,7 @@ from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, sp
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.subscriptions import MessageTasks
 from coord.client import Client, PayloadForm, Rate, SubmittedTask, TaskSpec
-from coord.client.tasks.convert import groups, spec_message
+from coord.client.tasks.convert import spec_message, submit_groups
 from coord.client.transport.errors import NotFoundError
 from coord.pointers import MAX_INLINE_BYTES
 from coord.workflow.expressions import Field, Item, Items, Placeholder
@@ -110,8 +110,8 @@ class TaskFunction(Generic[P, R]):
         """Submit one task per item. The item is the first argument, and all tasks share the other
         arguments.
 
-        A batch of up to 1,000 tasks and 4 MiB is accepted atomically. If a batch fails, the earlier
-        batches remain submitted.
+        A batch of up to 1,000 tasks, 1,000 labels and keys, and 4 MiB is accepted atomically. If a
+        batch fails, the earlier batches remain submitted.
 
         Inside a workflow function, `f.map(plan.items)` adds a map node instead. The items can also
         be a list, a workflow parameter or a node's result; see `each`. Up to `window` tasks run
@@ -266,7 +266,7 @@ async def _submit(client: Client, specs: Sequence[TaskSpec], version: str) -> li
         return await client.tasks.submit_many(specs, version=version)
     tasks: list[SubmittedTask] = []
     # One request at a time, so that a refused parent does not repeat the accepted ones.
-    for group, _ in groups([spec_message(spec) for spec in specs]):
+    for group, _ in submit_groups([spec_message(spec) for spec in specs]):
         part = specs[len(tasks) : len(tasks) + len(group)]
         keyed = any(spec.idempotency_key for spec in part)
         tasks += await submit_as_child(

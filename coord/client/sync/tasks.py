@@ -275,9 +275,9 @@ class Tasks:
         version: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
-        """Submit several tasks in order. A batch of up to 1,000 tasks and 4 MiB is accepted
-        atomically. Larger submissions are split into batches; if one fails, the earlier batches
-        remain submitted.
+        """Submit several tasks in order. A batch of up to 1,000 tasks, 1,000 labels and keys, and 4
+        MiB is accepted atomically. Larger submissions are split into batches; if one fails, the
+        earlier batches remain submitted.
 
         `refuse_infeasible` works as in `submit`. With `parent`, a task that the caller holds, the
         tasks become its children. They are pinned to the submitter's `version`, unless their parent

@@ -29,6 +29,7 @@ Msg = TypeVar("Msg", bound=Message)
 # The options of a task, grouped by the way they travel.
 _OWN = [one for one in fields(TaskSpec) if one.name not in NEEDS]
 _PLAIN = tuple(one.name for one in _OWN if one.name != "labels")
+_MAX_GROUP_LABELS = 1_000  # see `max_batch_labels`
 _TEXTS = frozenset(one.name for one in _OWN if one.type == "str")
 _RARE = tuple(
     name for name in _PLAIN if name not in {"queue", "payload", "type", "idempotency_key"}
@@ -60,6 +61,20 @@ def groups(messages: Sequence[Msg]) -> Iterator[tuple[Sequence[Msg], int]]:
         size += added
     if start < len(messages):
         yield messages[start:] if start else messages, size
+
+
+def submit_groups(specs: Sequence[pb.TaskSpec]) -> Iterator[tuple[Sequence[pb.TaskSpec], int]]:
+    """The same for tasks to submit, of whose labels and keys a request holds a limited number."""
+    start, total = 0, 0
+    for end, spec in enumerate(specs):
+        weight, needs = len(spec.labels) if spec.labels else 0, spec.needs
+        weight += (spec.idempotency_key != "") + 2 * (needs.affinity_key != "")
+        weight += 4 * (needs.concurrency_strategy != 0)
+        if total + weight > _MAX_GROUP_LABELS:
+            yield from groups(specs[start:end])
+            start, total = end, 0
+        total += weight
+    yield from groups(specs[start:])
 
 
 def size_of(message: Message) -> int:

@@ -23,12 +23,12 @@ from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
     blockers,
-    groups,
     parent_message,
     relatives_in,
     result_of,
     size_of,
     spec_message,
+    submit_groups,
     task_from,
     task_message,
 )
@@ -131,9 +131,9 @@ class Tasks(HeldTasks, TaskApprovals):
         version: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
-        """Submit several tasks in order. A batch of up to 1,000 tasks and 4 MiB is accepted
-        atomically. Larger submissions are split into batches; if one fails, the earlier batches
-        remain submitted.
+        """Submit several tasks in order. A batch of up to 1,000 tasks, 1,000 labels and keys, and
+        4 MiB is accepted atomically. Larger submissions are split into batches; if one fails, the
+        earlier batches remain submitted.
 
         `refuse_infeasible` works as in `submit`. With `parent`, a task that the caller holds, the
         tasks become its children. They are pinned to the submitter's `version`, unless their parent
@@ -580,7 +580,7 @@ async def _send(
     submits: _Submits, specs: Sequence[pb.TaskSpec], deadline: Deadline, trace: TraceContext | None
 ) -> builtins.list[SubmittedTask]:
     done: builtins.list[SubmittedTask] = []
-    for group, size_bytes in groups(specs):
+    for group, size_bytes in submit_groups(specs):
         done += await submits.ask(with_trace(group, trace), size_bytes, deadline)
     return done
 

@@ -32,6 +32,7 @@ SUPERSEDE: Final = "supersede"  # the strategy of its key may cancel it, or olde
 CACHE: Final = "cache"  # it may complete with a cached result
 SINGLE_FLIGHT: Final = "single flight"  # it waits for an equal task that will fill the cache
 
+_AGAIN: Final = "its purpose is to run again"
 _COUNTED: Final = "it is already counted"
 _STARTED: Final = "a cached result would hide the work that it has done"
 _CONFIGURED: Final = "it already has its options"
@@ -47,7 +48,7 @@ EXEMPTIONS: Final[Mapping[Kind, Mapping[str, str]]] = {
     },
     Kind.SCHEDULE: {OVERLAP: "the schedule has applied its policy, or an operator has forced it"},
     Kind.AGENT: {DECLARED: "the declaration of the agent has its options", OVERLAP: _UNSCHEDULED},
-    Kind.FORK: {DECLARED: _CONFIGURED, CACHE: "its purpose is to run again"},
+    Kind.FORK: {DECLARED: _CONFIGURED, CACHE: _AGAIN, SINGLE_FLIGHT: _AGAIN},
     Kind.RETRY: {
         DECLARED: _CONFIGURED,
         QUOTA: _COUNTED,
