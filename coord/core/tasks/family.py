@@ -41,7 +41,7 @@ class Link:
     called: bool  # the parent gets a signal whenever it ends, and it is cancelled with the parent
     hedged: bool  # it may be one of two copies, or descends from such a task
     kept: bool = True
-    won: bool = False  # see `coord.core.tasks.lifecycle.hedges`
+    winner: int = 0  # this task or its other copy: see `coord.core.tasks.lifecycle.hedges`
 
 
 class JobKind(IntEnum):
@@ -123,7 +123,7 @@ def child_in_signal(name: str) -> str:
 
 def _encode_link(child: int, link: Link) -> Row:
     row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
-    return (*row, True) if link.won else row
+    return (*row, link.winner) if link.winner else row
 
 
 def _decode_link(row: GivenRow) -> tuple[int, Link]:

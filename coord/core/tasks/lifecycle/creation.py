@@ -19,7 +19,7 @@ from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.cache.hits import look_up, offer
 from coord.core.tasks.causes import Cause, note_cause
-from coord.core.tasks.lifecycle.ending import cancel, enter_finished
+from coord.core.tasks.lifecycle.ending import cancel, enter_finished, lose_hedge
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, SINGLE_FLIGHT, Kind, Origin, applies
 from coord.core.tasks.queues.quota import drop_surplus, enter_namespace
@@ -104,8 +104,8 @@ def create_task(
     ready_at_ms = now_ms + options.delay_ms
     is_copy = origin is not None and origin.kind is Kind.HEDGE and ctx.level >= LIFECYCLE_LEVEL
     if is_copy and not is_ordered(task) and (winner := winner_over(tables, task)):
-        note_cause(ctx, task, Cause.HEDGE_LOST, winner)
-        enter_finished(ctx, tables, queue, task, CANCELLED)
+        wait_or_ready(ctx, tables, queue, task, ready_at_ms)
+        lose_hedge(ctx, tables, task, winner)
         return serial
     if options.cache_ms and _try_cache(ctx, tables, queue, task, origin):
         return serial

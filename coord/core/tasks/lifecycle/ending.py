@@ -180,21 +180,19 @@ def unblock_key(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> N
 def win_hedge(ctx: Context, tables: TaskTables, task: Task) -> None:
     """If a task is one of two copies, cancel the other, including one that is yet to start."""
     link = tables.family.links.get(task.serial)
-    if link is None or not link.hedged or link.won or ctx.level < LIFECYCLE_LEVEL:
+    if link is None or not link.hedged or link.winner or ctx.level < LIFECYCLE_LEVEL:
         return
-    tables.family.links.edit(task.serial).won = True
+    tables.family.links.edit(task.serial).winner = task.serial
     other = other_copy(tables, task)
     if other is not None and other.state is not COMPLETED:
         lose_hedge(ctx, tables, other, task.serial)
 
 
 def lose_hedge(ctx: Context, tables: TaskTables, task: Task, winner: int) -> None:
-    """Cancel a task for good. Its cause prevents a retry, even after the winner is purged."""
-    task, queue = tables.tasks.edit(task.serial), tables.queues.edit(task.queue)
-    note_cause(ctx, task, Cause.HEDGE_LOST, winner)
-    if task.state is DEAD:
-        cancel_dead(ctx, tables, queue, task)
-    elif task.finished:
-        resize(tables, queue, task, task_size(task, compact=False))
-    else:
-        cancel(ctx, tables, queue, task)
+    """Cancel an unfinished task. Its link prevents a retry, even after the winner is purged."""
+    if task.serial in tables.family.links:
+        tables.family.links.edit(task.serial).winner = winner
+    if not task.finished:
+        task = tables.tasks.edit(task.serial)
+        note_cause(ctx, task, Cause.HEDGE_LOST, winner)
+        cancel(ctx, tables, tables.queues.edit(task.queue), task)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.tasks.causes import Cause
 from coord.core.tasks.queues.turns import MAX_CALLERS, caller_of
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
@@ -48,9 +47,8 @@ def hedged_callers(tables: TaskTables, task: Task) -> list[Task]:
 def winner_over(tables: TaskTables, task: Task) -> int:
     """Return the serial of the copy that has beaten a task or one of its callers, or 0."""
     for one in hedged_callers(tables, task):
-        if one.cause is not None and one.cause[0] == Cause.HEDGE_LOST:
-            return one.cause[1]
-        other = other_copy(tables, one)
-        if other is not None and tables.family.links[other.serial].won:
-            return other.serial
+        for copy in (one, other_copy(tables, one)):
+            link = None if copy is None else tables.family.links.get(copy.serial)
+            if link is not None and link.winner not in (0, one.serial):
+                return link.winner
     return 0
