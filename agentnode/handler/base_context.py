@@ -13,7 +13,7 @@ from collections.abc import (
 from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
 import structlog
 
@@ -39,6 +39,8 @@ from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576
 
+_T = TypeVar("_T")
+
 
 class BaseContext:
     """The context of one attempt of a task. Its attributes can be read from any thread."""
@@ -52,21 +54,44 @@ class BaseContext:
         knows_its_step.set(True)
         self._children = Children(claim.workflow)
         self.task_id: str = claim.task_id
-        # The workflow that this task is a node of; None outside workflows.
-        self.workflow_id: str | None = held.workflow_id
         self.queue: str = claim.queue
         self.type: str = claim.type
-        self.priority: int = claim.priority
-        self.labels: Mapping[str, str] = dict(claim.labels)
-        # 1 for the first attempt.
-        self.attempt: int = claim.attempt
         self.max_attempts: int = claim.max_attempts
         # Its place among the tasks that have begun together with it, if it was submitted so.
         self.gang: Gang | None = claim.gang
         # Pass it to outside systems that can refuse an older holder: it only ever grows.
         self.fencing_token: int = claim.fencing_token
-        # Who had the task before, why that ended, and what it left; None in the first attempt.
-        self.handover: Handover | None = claim.handover
+
+    def _read(self, attribute: str, value: _T, usual: object = None) -> _T:
+        """Return a value that is specific to this run, unless it is the `usual` one."""
+        if value != usual:
+            self._run.note_read(attribute)
+        return value
+
+    @cached_property
+    def workflow_id(self) -> str | None:
+        """The workflow that this task is a node of; None outside workflows."""
+        return self._read("workflow_id", self._held.workflow_id)
+
+    @cached_property
+    def priority(self) -> int:
+        """The task's priority."""
+        return self._read("priority", self._held.claim.priority)
+
+    @cached_property
+    def labels(self) -> Mapping[str, str]:
+        """The task's labels, including those that it has inherited."""
+        return self._read("labels", dict(self._held.claim.labels))
+
+    @cached_property
+    def attempt(self) -> int:
+        """1 for the first attempt."""
+        return self._read("attempt", self._held.claim.attempt, 1)
+
+    @cached_property
+    def handover(self) -> Handover | None:
+        """Who had the task before, why that ended, and what it left; None in the first attempt."""
+        return self._read("handover", self._held.claim.handover)
 
     @cached_property
     def logger(self) -> Any:
@@ -76,12 +101,12 @@ class BaseContext:
     @property
     def schedule(self) -> str | None:
         """The name of the schedule that started this task or its workflow, if one did."""
-        return self.labels.get(SCHEDULE_LABEL)
+        return self._read("schedule", self._held.claim.labels.get(SCHEDULE_LABEL))
 
     @property
     def due_time(self) -> datetime | None:
         """The due time of a scheduled run in UTC, however late it starts; otherwise None."""
-        return due_time_in(self.labels)
+        return due_time_in(self._held.claim.labels)
 
     @property
     def fence(self) -> Fence:
@@ -180,7 +205,7 @@ class BaseContext:
     @property
     def mailbox(self) -> str:
         """The mailbox whose message has started this task, such as "support/42", or ""."""
-        return self.labels.get(MAILBOX_LABEL, "")
+        return self._read("mailbox", self._held.claim.labels.get(MAILBOX_LABEL, ""), "")
 
     def restart(self, *args: Any, **kwargs: Any) -> NoReturn:
         """End this run, and start the handler afresh with these arguments: `ctx.restart(state)`.
@@ -238,19 +263,19 @@ class BaseContext:
     def draining(self) -> bool:
         """True once the worker has been asked to shut down. A long-running handler can then save a
         checkpoint and stop."""
-        return self._services.draining()
+        return self._read("draining", self._services.draining(), False)
 
     @property
     def cancelling(self) -> bool:
         """True once this task's workflow is stopping. A result returned within `grace_left_ms` is
         still accepted; after that, the handler is cancelled. A long-running handler should check
         this, and return a partial result or raise TaskCancelledError."""
-        return self._held.ends_at is not None
+        return self._read("cancelling", self._held.ends_at is not None, False)
 
     @property
     def grace_left_ms(self) -> int | None:
         """The time left in the grace period while `cancelling` is true, and None otherwise."""
-        ends_at = self._held.ends_at
+        ends_at = self._read("grace_left_ms", self._held.ends_at)
         return None if ends_at is None else max(0, round((ends_at - clock.now_s()) * 1000))
 
     @property

@@ -22,6 +22,7 @@ from coord.client.journal_types import (
 
 PATH_KEY: Final = f"path{HINT_MARK}path;"
 KEY_READ: Final = f"idempotency key read{HINT_MARK}keyed;"
+CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribute
 PATCH_HINT: Final = "patched;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
@@ -122,7 +123,7 @@ class History:
             self.patches[entry.key] = json.loads(entry.outcome)
         elif key.startswith(_DROP):
             self._drop(entry.number, **json.loads(entry.outcome))
-        elif state in _OUTCOMES and not key.startswith((UNOBSERVED_KEY, KEY_READ)):
+        elif state in _OUTCOMES and not key.startswith((UNOBSERVED_KEY, KEY_READ, CONTEXT_READ)):
             found = self.addresses[key] = address_in(key)
             address, note = found or (None, Note.NONE)
             if address is not None and note:

@@ -275,7 +275,8 @@ class Agent:
 
     async def put_schedules(self) -> dict[str, str]:
         """Store the declared schedules, as a starting worker does, and return "created", "updated"
-        or "unchanged" for each name. Use this in a deployment job if workers lack the rights.
+        or "unchanged" for each name, or "deferred" while another version is current.
+        Use this in a deployment job if workers lack the rights.
         Raises ValueError if a default name is taken by the schedule of another queue."""
         client = await self._connections.client()
         return {name: await put(client) for name, put in self.registry.schedules.items()}

@@ -7,6 +7,7 @@ from dataclasses import asdict, is_dataclass
 from typing import Final
 
 from coord.client.context import ClientContext
+from coord.client.deployments import declarer
 from coord.client.scheduling_types import Breaker, Budget, Charges, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
@@ -81,6 +82,7 @@ class Limits:
                 budget=None if budget is None else pb.Budget(**asdict(budget)),
                 breaker=None if breaker is None else pb.Breaker(**asdict(breaker)),
                 by=by,
+                version=declarer(),
             )
 
         await self._core.write(SET_LIMIT, build, timeout_ms)

@@ -191,6 +191,7 @@ class ClaimedTask(NamedTuple):
         0  # the task is dead at this many; 0 before its first loss, or if unknown
     )
     cluster_id: str = ""
+    feeds_cache: bool = False  # its result, or that of a caller, may be cached
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,6 +290,8 @@ class Task:
     """The task whose cached result completed this one, if any."""
     parked: str = ""
     """The reason with which a worker has parked the task, if it is parked."""
+    not_cached: str = ""
+    """Why the result of a task with `cache_ms` is not cached, if there is a reason."""
 
     @property
     def finished(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, cast
 
+from coord.codec.deployments import app_version_in
 from coord.codec.row import Counted, Kind, row_of
 from coord.core.base.limits import LIMITS
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
@@ -81,6 +82,7 @@ def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
     return SetLimit(
         m.name,
         slots=m.slots if m.HasField("slots") else None,
+        version=app_version_in(m),
         has_rate=m.HasField("rate"),
         rate=rate.count,
         period_ms=rate.period_ms,

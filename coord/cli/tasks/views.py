@@ -65,6 +65,7 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"trace_id": task.trace_id} if task.trace_id else {}),
         **({"cache_ms": task.spec.cache_ms} if task.spec.cache_ms else {}),
         **({"cached_from": task.cached_from} if task.cached_from else {}),
+        **({"not_cached": task.not_cached} if task.not_cached else {}),
         **({"parked": task.parked} if task.parked else {}),
     }
 
@@ -77,6 +78,8 @@ def _workflow_json(task: Task) -> dict[str, Any]:
 
 
 def _cache_text(task: Task) -> str:
+    if task.not_cached:
+        return f"not cached: {task.not_cached}"
     if task.cached_from:
         return f"hit: the result of {task.cached_from}"
     return f"reuses results for {duration(task.spec.cache_ms)}" if task.spec.cache_ms else ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sized
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +21,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
+from coord.core.cache.review import review
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
 from coord.core.state import State
 from coord.core.tasks.cache.entries import count_entry, remove_entry, remove_span, span_of
@@ -53,6 +55,7 @@ class CacheTables:
         self.flows = flows
         self.tasks: TaskTables = flows.tasks
         self.cache: ResultCache = flows.tasks.cache
+        self.cache.review = partial(review, flows)
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""

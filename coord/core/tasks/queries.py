@@ -17,6 +17,9 @@ from coord.core.base.values import Value
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.attempts.leases import check_holder, not_held
+from coord.core.tasks.cache.sharing import (
+    why_not_cached,
+)
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.flows import TaskPlace
@@ -63,6 +66,7 @@ class TaskInfo(NamedTuple):
     trace_id: str = ""
     cached_from: str = ""
     parked: str = ""
+    not_cached: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -145,6 +149,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         trace_id=trace_id_of(trace_of(state.task_tables, task)),
         cached_from=task_id_of(task.cached_from) if task.cached_from else "",
         parked=parked_reason(task),
+        not_cached=why_not_cached(task),
     )
 
 

@@ -178,6 +178,9 @@ class Task:
     trace: str = ""  # see `coord.core.base.traces`; that of a workflow is not copied here
     cache_key: bytes = b""  # the digest of its arguments, if it uses `coord.core.cache`
     cached_from: int = 0  # the serial of the task whose cached result completed it
+    unshared: tuple[str, int] | None = (
+        None  # why its result is not cached, and which task caused it
+    )
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
@@ -210,7 +213,7 @@ def encode_task(_: int, t: Task) -> Row:
         row = (*row, *rest, None if t.flow is None else tuple(t.flow), t.parked)
         spending = None if t.spending is None else spending_row(t.spending)
         if t.cache_key:
-            return (*row, spending, t.trace, (t.cache_key, t.cached_from))
+            return (*row, spending, t.trace, (t.cache_key, t.cached_from, *(t.unshared or ())))
         if t.trace:
             return (*row, spending, t.trace)
         return row if spending is None else (*row, spending)
@@ -367,7 +370,8 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
     if len(row) > 35:
         task.trace = row[35]
     if len(row) > 36 and row[36] is not None:
-        task.cache_key, task.cached_from = row[36]
+        task.cache_key, task.cached_from = row[36][:2]
+        task.unshared = (row[36][2], row[36][3]) if len(row[36]) > 2 else None
 
 
 _shared_name: Final = lru_cache(4_096)(name_in_row)

@@ -48,6 +48,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.attempts.reservations import refund_rates
 from coord.core.tasks.attempts.suspension import suspend
+from coord.core.tasks.cache.sharing import Unshared, unshare
 from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.commands.shared import HOLDS, SUBMITS, task_id_in
 from coord.core.tasks.errors import task_finished, task_not_found
@@ -65,6 +66,7 @@ _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
 _TIMED_OUT: Final = int(EntryState.TIMED_OUT)
+_SLEEP: Final = ("agentnode.no-signal",)  # what the SDK looks for to record the end of a sleep
 
 _COMMAND_US: Final = 30
 
@@ -147,6 +149,9 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
         assert held.rejected is not None
         return held.rejected
     task, lease = held
+    # Even the timeout of a wait for a signal is specific to its run.
+    if command.names != _SLEEP and not all(map(child_in_signal, command.names)):
+        unshare(ctx, journals.tasks, task, Unshared.SIGNAL)
     journal = journals.journals.get(task.serial) or Journal()
     if command.journal_length is not None:
         if journal.last > command.journal_length:
@@ -172,7 +177,8 @@ def _suspend(
     ctx: Context, tables: JournalTables, task: Task, lease: Lease, command: WaitTask
 ) -> Waited:
     ends_at_ms = ctx.now_ms + command.timeout_ms if command.timeout_ms else 0
-    wait = Wait(command.key, command.names, ends_at_ms, command.keeps_key or takes_turns(task))
+    keeps = command.keeps_key or (takes_turns(task) and task.unshared is None)
+    wait = Wait(command.key, command.names, ends_at_ms, keeps)
     if ctx.level >= LIFECYCLE_LEVEL and _is_idle_restart(tables, task, wait):
         refund_rates(tables.tasks, task)
     suspend(ctx, tables.tasks, task, lease, wait)

@@ -14,6 +14,10 @@ from coord.core.base.names import Name
 from coord.core.blobs.store import DELETED
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.accounting import add_size
+from coord.core.tasks.cache.sharing import (
+    SHARING_LEVEL,
+    Unshared,
+)
 from coord.core.tasks.cache.state import (
     RETENTION_TIMER,
     Entry,
@@ -39,6 +43,12 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
     """Cache the result of a task that its worker is completing, if it can be reused and fits."""
     queue, cache, call = tables.queues.edit(task.queue), tables.cache, call_of(task)
     queue.cache_misses_total += 1
+    if ctx.level >= SHARING_LEVEL:
+        cache.review(ctx, task)
+        if task.unshared is None and commit is not None and not _can_repeat(commit):
+            task.unshared = (str(Unshared.COMMIT), task.serial)
+        if task.unshared is not None:
+            return
     if queue.deleting or (commit is not None and not _can_repeat(commit)):
         return
     if task.flow is not None and tables.flows.may_have_used_board(task):
@@ -51,13 +61,13 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
     form, content = task.options.payload_form, _content_of(tables, task)
     entry = Entry(task.serial, ctx.now_ms, expires_at_ms, form, task.result, content, commit)
     if not _make_room(ctx, tables, queue, key, entry):
+        if ctx.level >= SHARING_LEVEL:
+            task.unshared = (str(Unshared.FULL), task.serial)
         return
     entry = _held(ctx, key[0], entry)
     cache.entries.insert(key, entry)
     count_entry(tables, key, entry, 1)
-    if call in cache.jobs:
-        cache.jobs.remove(call)
-    cache.jobs.insert(call, 0)
+    cache.revisit(call)
 
 
 def _can_repeat(commit: Commit) -> bool:

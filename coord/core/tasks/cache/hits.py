@@ -15,7 +15,17 @@ from coord.core.blobs.store import DELETED, Blob
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import MAX_VERSIONS, version_in
 from coord.core.tasks.cache.entries import span_of
-from coord.core.tasks.cache.state import Entry, EntryKey, candidate_key, turn_key
+from coord.core.tasks.cache.sharing import (
+    SHARING_LEVEL,
+)
+from coord.core.tasks.cache.state import (
+    Entry,
+    EntryKey,
+    call_of,
+    candidate_key,
+    takes_turns,
+    turn_key,
+)
 from coord.core.tasks.labels import DUE_LABEL
 from coord.core.tasks.lifecycle.ending import enter_finished
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
@@ -24,7 +34,7 @@ from coord.core.tasks.queues.turns import is_ordered, join_line
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import COMPLETED, READY, SCHEDULED
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import leave
+from coord.core.tasks.transitions import leave, wait_or_ready
 from coord.core.tasks.versioning import late_version
 from coord.pointers import parse
 
@@ -65,6 +75,10 @@ def look_up(
 def _take_turns(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Let equal tasks run one at a time, so that the others get the first result."""
     needs, kinds = task.needs or Needs(), queue.keyed.kinds
+    call = call_of(task)
+    first = next(tables.cache.candidates.keys_between((*call, 0), (*call, task.serial + 1)))
+    if tables.tasks[first[4]].unshared is not None:  # it may wait for an approval for days
+        return
     has_room = len(kinds) < ctx.limits.max_classes_per_queue // 2
     if not needs.concurrency_key and (has_room or (task.type, needs.demands) in kinds):
         task.needs = needs._replace(concurrency_key=turn_key(task), concurrency_limit=1)
@@ -84,6 +98,27 @@ def offer(ctx: Context, tables: TaskTables, serial: int) -> None:
         task, queue = tables.tasks.edit(serial), tables.queues.edit(task.queue)
         leave(ctx, tables, queue, task)
         _complete(ctx, tables, queue, task, key)
+    elif (
+        ctx.level >= SHARING_LEVEL
+        and takes_turns(task)
+        and task.state is READY
+        and not _has_entry(tables, task)
+    ):
+        _stop_taking_turns(ctx, tables, tables.tasks.edit(serial))
+
+
+def _stop_taking_turns(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Let a task run alongside equal ones, because the first of them has no result for it."""
+    assert task.needs is not None
+    queue = tables.queues.edit(task.queue)
+    leave(ctx, tables, queue, task)
+    task.needs = tables.share_needs(task.needs._replace(concurrency_key="", concurrency_limit=0))
+    wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
+
+
+def _has_entry(tables: TaskTables, task: Task) -> bool:
+    keys = tables.cache.entries.keys_between(*span_of(task.queue, task.type, task.cache_key))
+    return next(keys, None) is not None
 
 
 def _find(ctx: Context, tables: TaskTables, task: Task) -> EntryKey | None:

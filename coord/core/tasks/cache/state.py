@@ -4,8 +4,10 @@ An entry holds its own copy of a result, so it outlives the task that produced i
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from coord.core.base.context import Context
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
 from coord.core.base.values import Value, size_of
@@ -44,10 +46,14 @@ class Entry(NamedTuple):
     commit: Commit | None
 
 
+def _no_review(ctx: Context, task: Task) -> None:
+    """Stand in for the review in a machine without the cache domain."""
+
+
 class ResultCache:
     """The entries, and the unfinished tasks that a new entry may complete."""
 
-    __slots__ = ("bytes_in", "candidates", "entries", "jobs", "timers")
+    __slots__ = ("bytes_in", "candidates", "entries", "jobs", "review", "timers")
 
     def __init__(self) -> None:
         self.entries: Table[EntryKey, Entry] = Table(
@@ -58,6 +64,7 @@ class ResultCache:
         )
         # The serial from which candidates have yet to be offered a new entry.
         self.jobs: Table[Call, int] = Table("cache_jobs", _job_row, _job_in, place=1170)
+        self.review: Callable[[Context, Task], None] = _no_review  # see `coord.core.cache.review`
         # ---- derived
         self.timers = Timers()  # cluster time
         self.bytes_in: dict[str, int] = {}  # the sum of `entry_weight`, by namespace
@@ -71,6 +78,12 @@ class ResultCache:
         job = (task.queue[0], task.queue[1], str(task.serial), ONE_TASK)
         if job not in self.jobs:
             self.jobs.insert(job, task.serial)
+
+    def revisit(self, call: Call) -> None:
+        """Have all candidates of a call looked at again."""
+        if call in self.jobs:
+            self.jobs.remove(call)
+        self.jobs.insert(call, 0)
 
     def task_ended(self, task: Task) -> None:
         """Stop offering results to a task that has a `cache_key`."""

@@ -96,6 +96,7 @@ def enter_finished(
     if task.serial in tables.schedules.awaited:
         tables.schedules.run_ended(task.serial)
     if tables.family.links.size:
+        tables.cache.review(ctx, task)
         _tell_family(ctx, tables, task)
     if tables.boards.watching:
         tables.boards.task_ended(task.serial)
