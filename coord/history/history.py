@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -22,6 +21,7 @@ from coord.history.values import HeldValues
 from coord.runtime import errors
 from coord.runtime.parts import Part
 from coord.runtime.state_machine import ReplicatedStateMachine
+from coord.wal.disk_thread import DiskThread
 
 T = TypeVar("T")
 
@@ -54,7 +54,7 @@ class History(Part):
         self._store = Store(directory)
         self._values = HeldValues(machine.values)
         self._capture = Capture(machine.state, self._values)
-        self._thread: ThreadPoolExecutor | None = None
+        self._thread: DiskThread | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._jobs = 0
         self._settings = HistorySettings()  # of the last batch
@@ -67,6 +67,11 @@ class History(Part):
     def tables(self) -> HistoryTables:
         """The replicated part of the history."""
         return history_tables(self._machine.state)
+
+    @property
+    def thread(self) -> DiskThread | None:
+        """The thread of the store, while it is open and on disk."""
+        return self._thread
 
     @property
     def value_bytes(self) -> int:
@@ -95,7 +100,7 @@ class History(Part):
         """Load the store. The node must have locked its data directory."""
         if self._loading is None:
             return
-        self._thread = ThreadPoolExecutor(1, "history")
+        self._thread = DiskThread("history")
         await self._run(self._store.load)
         self._loading.release()
         self._loading = None

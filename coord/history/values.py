@@ -26,7 +26,7 @@ class HeldValues:
         self._adopted: set[bytes] = set()
         self._of_segments: dict[int, bytearray] = {}
         self.adopted_bytes = 0
-        values.adopt = self._adopt
+        values.adopt, values.adopted = self._adopt, self._adopted
 
     def hold(self, held: bytes | bytearray) -> None:
         """Count references."""

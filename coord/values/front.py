@@ -7,7 +7,7 @@ memory. `coord.values.upkeep` does the work in the background.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from coord.values.cache import ValueCache
@@ -33,6 +33,9 @@ class Values:
         self.replacements: list[str] = []  # why the store had to start again, each time
         # Takes over some of the garbage, which stays in the store, and returns the rest.
         self.adopt: Callable[[list[bytes]], list[bytes]] = lambda garbage: garbage
+        self.adopted: Collection[bytes] = ()
+        self.damaged = 0  # copies found damaged or missing since the start
+        self.scans = 0  # completed scans for damage
         self._referenced_bytes = 0
         self._cache = ValueCache(self.limits.cache_bytes)
         self._store: ValueStore | None = None
@@ -166,17 +169,24 @@ class Values:
         """Handle an error of the store other than a full disk."""
         if isinstance(error, StoreReplacedError):
             self.replacements.append(str(error))
-            pending = self.writer.pending
-            self.inventory.lose([key for key in self.inventory if key not in pending])
+            self._lose([*self.inventory, *self.adopted])
         else:
             self._fatal(error)
+
+    def _lose(self, keys: list[bytes]) -> None:
+        """Record that the store lacks these keys. Adopted ones return to the inventory until its
+        next sweep, so that they are repaired too."""
+        inventory, pending = self.inventory, self.writer.pending
+        before = len(inventory.missing)
+        inventory.add_stored([key for key in keys if key in self.adopted])
+        inventory.lose([key for key in keys if key not in pending])
+        self.damaged += len(inventory.missing) - before
 
     def _compare(self, copies: dict[bytes, bytes | None]) -> None:
         """Correct the inventory by what a read has found."""
         for key, stored in copies.items():
             if stored is None:
-                if key not in self.writer.pending:
-                    self.inventory.lose([key])
+                self._lose([key])
                 copies[key] = self.cached(key)
             if (copy := copies[key]) is not None:
                 self.supply(key, copy)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from coord.values.front import Values
 from coord.values.repair import Repair
+from coord.values.scrub import Scrub
 from coord.values.writer import Synced
 from coord.wal.errors import DiskFullError
 
@@ -46,6 +47,8 @@ class Upkeep:
         self._values = values
         self._inventory = values.inventory
         self._repair = Repair(values, self._round_ended)
+        self._scrub = Scrub(values)
+        values.damaged += len(self._inventory.missing)  # found while the snapshot was loaded
         self._import: _Import | None = None
         self._lost = 0
         self._collected_bytes = 0  # `released_bytes` at the last census of the state
@@ -65,6 +68,7 @@ class Upkeep:
             values.searches.tick()
         if self._import is not None and not self._import.fetching:
             self._mark_some(self._import)
+        self._scrub.tick(now)
         self._repair.tick(now)
         if not self._inventory.missing:
             self._lost = 0

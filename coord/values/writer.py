@@ -34,6 +34,9 @@ class ValueLimits:
     repair_s: float = 5.0  # between searches for values that were not found
     garbage_bytes: int = _MEBIBYTE  # that justify a snapshot of their own
     collect_s: float = 10.0  # the shortest time between such snapshots
+    scrub_start_s: float = 10.0  # before the first scan for damage
+    scrub_step_s: float = 0.25  # between the reads of a scan
+    scrub_rest_s: float = 60.0  # the shortest time between scans
 
 
 class Writer:

@@ -201,3 +201,36 @@ async def test_a_node_in_memory_frees_its_garbage() -> None:
         await replicator.propose(entry)
     await eventually(lambda: machine.values.used_bytes == len(value_of(2)))
     assert await machine.values.read([key_of(value_of(2))]) == [value_of(2)]
+
+
+@pytest.mark.parametrize("adopted", [False, True])
+def test_the_scan_repairs_a_value_that_is_never_read(node: Node, adopted: bool) -> None:
+    if adopted:
+        node.values.adopt, node.values.adopted = lambda _: [], {b"a"}
+        node.snapshot(b"b")
+        assert b"a" not in node.values.inventory
+    node.store.rows[b"a"] = (0, b"rot")
+    node.work(LIMITS.scrub_start_s)
+    node.work()
+    node.answer({b"a": b"one"})
+    node.work()
+    assert node.store.read([b"a", b"b"]) == [b"one", b"two"]
+    assert (node.values.scans, node.values.damaged, node.upkeep.alarms) == (1, 1, [])
+
+
+def test_the_scan_is_paced_and_repeats(node: Node) -> None:
+    for number in range(5):
+        node.values.put(b"%d" % number, bytes(1024 * 1024))
+    node.work()
+    node.work(LIMITS.scrub_start_s)
+    for _ in range(50):
+        node.work(0.0)
+    for _ in range(5):
+        assert node.values.scans == 0
+        node.work(LIMITS.scrub_step_s)
+    assert (node.values.scans, node.values.damaged) == (1, 0)
+    del node.store.rows[b"a"]
+    node.work(LIMITS.scrub_rest_s - 1)
+    assert node.values.damaged == 0
+    node.work()
+    assert node.upkeep.alarms == ["VALUES_MISSING"]
