@@ -171,7 +171,7 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
     catalogs, usual = [], registry.queues
     for queue in dict.fromkeys(queues):
         request = pb.DeclareTaskTypesRequest(queue=queue, version=registry.version)
-        rates, default = {}, registry.find("", queue)
+        rates, default = dict[str, Rate](), registry.find("", queue)
         for handler, one in declared:
             own = request.types.add()
             own.CopyFrom(one.type)

@@ -21,7 +21,7 @@ from coord.core.domain import CommandSpec, Domain, Holding, under_way
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.records import Catalog, TaskType, size_of_types
-from coord.core.tasks.declared.state import DECLARATION, DeclarerKey, precedence
+from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.tables import TaskTables
@@ -40,7 +40,7 @@ class TypeTables:
 
     def __init__(self, limits: Limits, parts: Mapping[str, Any]) -> None:
         self.tasks: TaskTables = parts["tasks"]
-        self.declared = self.tasks.declared
+        self.declared: Declarations = self.tasks.declared
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
