@@ -82,7 +82,7 @@ async def test_only_equal_tasks_share_a_result(cluster, app) -> None:
     assert not await is_hit(app.ask, "a")
     equal = {"queue": "default", "payload": b'"a"', "type": "ask", "cache_ms": 60_000}
     changes = {"queue": "other"}, {"payload": b'"b"'}, {"type": "tell"}, {"payload_form": 2}
-    for change in (*changes, {"cache_ms": 0}, {"delay_ms": 5}, {}):
+    for change in (*changes, {"cache_ms": 0, "payload_form": 1}, {"delay_ms": 5}, {}):
         (submitted,) = await cluster.client.tasks.submit_many([TaskSpec(**equal | change)])
         assert bool((await cluster.client.tasks.get(submitted.task_id)).cached_from) == (not change)
     async with Client(namespace="other") as other:
