@@ -39,6 +39,7 @@ from coord.core.tasks.cache.state import (
 from coord.core.tasks.errors import queue_not_found
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import announce_ready
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.state.tables import FlowTables
 
@@ -149,6 +150,8 @@ def _serve(ctx: Context, tables: CacheTables, max_steps: int) -> int:
         namespace, queue, kind, digest = call
         if digest == ONE_TASK:
             offer(ctx, tables.tasks, first)
+            if (known := tables.tasks.queues.get((namespace, queue))) is not None:
+                announce_ready(ctx, known)  # claims may have stopped at the task
             done += 1
             continue
         low = (namespace, queue, kind, digest, first)

@@ -75,9 +75,12 @@ class ResultCache:
 
     def turn_came(self, task: Task) -> None:
         """Have a result offered to one task, which has waited for its ordered key."""
-        job = (task.queue[0], task.queue[1], str(task.serial), ONE_TASK)
-        if job not in self.jobs:
-            self.jobs.insert(job, task.serial)
+        if not self.awaits_offer(task):
+            self.jobs.insert(_job_of(task), task.serial)
+
+    def awaits_offer(self, task: Task) -> bool:
+        """Return whether that offer is still to be made. No worker gets the task until then."""
+        return _job_of(task) in self.jobs
 
     def revisit(self, call: Call) -> None:
         """Have all candidates of a call looked at again."""
@@ -90,6 +93,10 @@ class ResultCache:
         key = candidate_key(task)
         if key in self.candidates:
             self.candidates.remove(key)
+
+
+def _job_of(task: Task) -> Call:
+    return (task.queue[0], task.queue[1], str(task.serial), ONE_TASK)
 
 
 def call_of(task: Task) -> Call:

@@ -110,8 +110,9 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
                 if not end_overdue(ctx, tables, task):
                     break
                 continue
-            if is_halted(tables, task) or (has_versions and late_version(tables, task)):
-                if not _divert(ctx, tables, task):
+            may_hit = task.cache_key and tables.cache.awaits_offer(task)
+            if may_hit or is_halted(tables, task) or (has_versions and late_version(tables, task)):
+                if may_hit or not _divert(ctx, tables, task):
                     break
                 continue
             room -= claim_size(ctx.level, tables, task)

@@ -273,6 +273,8 @@ class _Match:
         task = self._tables.tasks[serial_of_rank(place[2])]
         if is_overdue(self._ctx, task):
             return end_overdue(self._ctx, self._tables, task)
+        if task.cache_key and self._tables.cache.awaits_offer(task):
+            return False
         if is_halted(self._tables, task):
             return halt_at_claim(self._ctx, self._tables, task)
         if self._tables.scheduling.versions.exist and (version := late_version(self._tables, task)):
