@@ -5,6 +5,7 @@ sessions that hold them. Blobs come after the domains that borrow their contents
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from coord.core.attachments.commands import BLOBS
@@ -34,18 +35,21 @@ from coord.core.schedules.commands import SCHEDULES
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
 from coord.core.state import State
+from coord.core.tasks.commands.reports import complete_spec
 from coord.core.tasks.declared.commands import TASK_TYPES
 from coord.core.tasks.domain import TASKS
 from coord.core.topics.domain import TOPICS
 from coord.core.waits.commands import WAITS
+from coord.core.workflows.definitions.validation import check_commit
 from coord.core.workflows.domain import WORKFLOWS
+from coord.core.workflows.state.rows import node_row
 
 _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CLUSTER,
     SESSIONS,
     LOCKS,
     SCHEDULING,
-    TASKS,
+    replace(TASKS, commands=(*TASKS.commands, complete_spec(check_commit, node_row))),
     JOURNAL,
     WAITS,
     KV,

@@ -252,10 +252,26 @@ ROOMS: dict[str, tuple[str, ...]] = {
 # The folders of a package, from the top down. Each may import only those after it. Modules outside
 # the folders count as the lowest, except for the entry points, which may import anything.
 FOLDER_ORDER = {
+    "coord.core": (
+        *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
+        *("mailboxes", "schedules", "boards", "children", "cache"),
+        *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
+        *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),
+    ),
     "agentnode": ("process", "worker", "runners", "sdk", "handler", "replay", "base"),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
-ENTRY_POINTS = {"agentnode", "agentnode.__main__", "agentnode.cli"}
+ENTRY_POINTS = {
+    *("agentnode", "agentnode.__main__", "agentnode.cli"),
+    *("coord.core.digest", "coord.core.domains", "coord.core.fences", "coord.core.invariants"),
+    *("coord.core.legacy", "coord.core.machine", "coord.core.restore", "coord.core.snapshot"),
+}
+# Every domain may import these, although they name the types of domains up to the given one.
+JOINING_MODULES = {
+    "coord.core.domain": "coord.core.sessions",
+    "coord.core.registry": "coord.core.sessions",
+    "coord.core.state": "coord.core.tasks",
+}
 # No gRPC and no messages of the wire: the simulator runs these as they are.
 WITHOUT_GRPC = ("coord.core", "coord.wal", "coord.replication", "coord.runtime")
 # No event loop either: the simulator runs these on a clock of its own.
@@ -415,7 +431,8 @@ def depth(package: str, module: str) -> int:
 
 def upward_imports(package: str, module: str, imported: Iterable[str]) -> list[str]:
     within = (name for name in imported if f"{name}.".startswith(f"{package}."))
-    return sorted(name for name in within if depth(package, name) < depth(package, module))
+    highest = depth(package, JOINING_MODULES.get(module, module))
+    return sorted(name for name in within if depth(package, name) < highest)
 
 
 @pytest.mark.parametrize("package", FOLDER_ORDER)
@@ -434,6 +451,9 @@ def test_imports_between_folders_run_one_way(package: str) -> None:
         ("agentnode", "agentnode.replay.journal", "agentnode.worker.heartbeat"),
         ("agentnode", "agentnode.errors", "agentnode.replay.calls"),
         ("agentnode", "agentnode.process.app", "agentnode"),
+        ("coord.core", "coord.core.tasks.tables", "coord.core.boards.store"),
+        ("coord.core", "coord.core.explain.task", "coord.core.domains"),
+        ("coord.core", "coord.core.state", "coord.core.workflows.state.tables"),
         ("coord.replication", "coord.replication.raft.reads.rounds", "coord.replication.peers.tls"),
         ("coord.replication", "coord.replication.port", "coord.replication.engine.log"),
     ],
@@ -441,6 +461,20 @@ def test_imports_between_folders_run_one_way(package: str) -> None:
 def test_an_upward_import_is_found(package: str, lower: str, higher: str) -> None:
     assert upward_imports(package, lower, [higher, "asyncio"]) == [higher]
     assert upward_imports(package, higher, [lower, "asyncio"]) == []
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "if TYPE_CHECKING:\n    from coord.core.boards.store import Board",
+        "def late():\n    import coord.core.boards.store",
+        "from ..boards import store",
+    ],
+)
+def test_a_hidden_upward_import_is_found(source: str) -> None:
+    path = ROOT / "coord/core/tasks/tables.py"
+    imported = _imports(path, ast.walk(ast.parse(source)))
+    assert upward_imports("coord.core", module_name(path), imported) == ["coord.core.boards.store"]
 
 
 def test_what_the_simulator_runs_knows_no_grpc() -> None:

@@ -12,7 +12,6 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.errors import upload_not_found
 from coord.core.blobs.store import BLOBS_LEVEL, DELETED, Blob, BlobStore
-from coord.core.tasks.flows import Commit
 from coord.pointers import MARK, POINTER_BYTES, STRAY_MARK, is_pointer, parse
 
 PAYLOAD: Final = "payload"
@@ -68,13 +67,13 @@ def check_upload(ctx: Context, store: BlobStore, value: Any) -> Rejected | None:
     return upload if isinstance(upload, Rejected) else None
 
 
-def check_marks(ctx: Context, result: Any, commit: Commit | None) -> Rejected | None:
+def check_marks(ctx: Context, result: Any, committed: tuple[Any, ...]) -> Rejected | None:
     """Return why the task of a workflow cannot end with these values, or None."""
     if ctx.level < BLOBS_LEVEL:
         return None
     if _has_mark(result) and not is_pointer(result):
         return invalid("result", f"result {STRAY_MARK}")
-    if commit is not None and _has_mark((commit.items, commit.children, commit.signals)):
+    if committed and _has_mark(committed):
         return invalid("commit", f"commit {STRAY_MARK}")
     return None
 

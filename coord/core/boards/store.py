@@ -21,7 +21,6 @@ from coord.core.base.values import Value, size_of
 from coord.core.blobs.store import BlobStore
 
 BOARDS_LEVEL: Final = 8
-BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
 ALL_KEYS: Final = ""
 ENTRY_US: Final = 8  # the cost of copying an entry
 

@@ -15,11 +15,12 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
 from coord.core.boards.scopes import READS, find_scope, scope_subject, validate_scope
 from coord.core.boards.state import BoardTables
-from coord.core.boards.store import BOARD_SIGNAL, BoardStore, Watch
+from coord.core.boards.store import BoardStore, Watch
 from coord.core.children.jobs import signal_parent
 from coord.core.domain import CommandSpec
 from coord.core.journal.state import check_room
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
+from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.commands.shared import validate_lease
 from coord.core.tasks.records import serial_of
 

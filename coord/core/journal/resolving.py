@@ -22,7 +22,6 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.request import Done
 from coord.core.base.sentences import Case, Sentence, Values
-from coord.core.boards.store import BOARD_SIGNAL
 from coord.core.domain import CommandSpec
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import (
@@ -39,6 +38,7 @@ from coord.core.journal.state import (
 from coord.core.state import State
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.commands.shared import MANAGES_TASK, task_id_in
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL

@@ -14,7 +14,6 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.attaching import OUTCOME, check_upload, names_in, take_upload
-from coord.core.boards.store import BOARD_SIGNAL
 from coord.core.journal.output import output_after_restart
 from coord.core.journal.state import (
     APPROVAL,
@@ -28,6 +27,7 @@ from coord.core.journal.state import (
 from coord.core.mailboxes.identity import origin_of_restart, state_detail
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts.reservations import end_attempt
+from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
 from coord.core.tasks.lifecycle.readmitting import readmit

@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 
 from coord.core.base.context import Context
 
+BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
 BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`
 
 

@@ -5,12 +5,14 @@ only its place in a workflow, and reports what happens to it."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, Protocol
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.base.table import Row
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
 
@@ -70,6 +72,13 @@ class Commit:
         """Whether a task outside workflows may have it."""
         others = self.facts or self.items or self.children or self.signals or self.releases
         return self.has_mail and not others
+
+
+CheckCommit = Callable[[Commit], Rejected | None]
+"""A function that returns why a commit is refused, whatever task it belongs to."""
+
+NodeRow = Callable[[Any], Row]
+"""A function that returns the stored form of one of `Commit.children`, for legacy digests."""
 
 
 class Halt(IntEnum):

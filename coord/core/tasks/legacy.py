@@ -21,9 +21,8 @@ from coord.core.scheduling.needs import ORDERED
 from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.declared.records import TYPES_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
-from coord.core.tasks.flows import Commit, CommittedItem
+from coord.core.tasks.flows import Commit, CommittedItem, NodeRow
 from coord.core.tasks.spec import OPTION_LEVELS, OnExhausted, TaskSpec
-from coord.core.workflows.state.rows import node_row
 
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4
@@ -137,13 +136,13 @@ def heartbeat_digest(crc: int, m: Any) -> int:
     return crc
 
 
-def complete_digest(crc: int, m: Any) -> int:
+def complete_digest(node_row: NodeRow, crc: int, m: Any) -> int:
     for item in m.items:
         crc = mix_bytes(_held(crc, item.task_id, item.fencing_token), item.result)
         if item.charges is not None:
             crc = _amounts(crc, item.charges)
         if item.commit is not None:
-            crc = _commit(crc, item.commit)
+            crc = _commit(crc, item.commit, node_row)
     return crc
 
 
@@ -156,7 +155,7 @@ def mix_items(crc: int, items: Iterable[CommittedItem]) -> int:
     return crc
 
 
-def _commit(crc: int, m: Commit) -> int:
+def _commit(crc: int, m: Commit, node_row: NodeRow) -> int:
     crc = mix_items(crc, m.items)
     for name, value, signal_id in m.signals:
         crc = mix_bytes(mix_plain(crc, (name, signal_id)), value)

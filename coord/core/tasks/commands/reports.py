@@ -6,10 +6,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from functools import partial
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
+    Check,
     check_bytes,
     check_duration,
     check_items,
@@ -36,7 +38,7 @@ from coord.core.tasks.cache.entries import keep_result
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import HOLDS, ITEM_US, validate_lease
 from coord.core.tasks.errors import not_in_workflow, task_finished
-from coord.core.tasks.flows import MAP_ITEM_US, Commit
+from coord.core.tasks.flows import MAP_ITEM_US, CheckCommit, Commit, NodeRow
 from coord.core.tasks.lifecycle.ending import end, lose_hedge, win_hedge
 from coord.core.tasks.lifecycle.hedges import hedged_callers, winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
@@ -46,7 +48,6 @@ from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, requeue
 from coord.core.tasks.versioning import clear_rejections, reject
-from coord.core.workflows.definitions.validation import check_commit
 from coord.pointers import POINTER_BYTES
 
 _MAX_REASON: Final = 1_024
@@ -154,17 +155,19 @@ class CompleteTasks:
     items: list[CompleteItem]
 
 
-def _validate_complete(command: CompleteTasks, level: int) -> Rejected | None:
-    return check_items("items", command.items, _validate_complete_item)
+def _complete_validator(check_commit: CheckCommit) -> Check:
+    def validate_item(item: CompleteItem) -> Rejected | None:
+        refused = validate_lease(item.task_id, item.fencing_token) or check_bytes(
+            "result", item.result, LIMITS.max_payload_bytes
+        )
+        if refused is None and item.commit is not None:
+            refused = check_commit(item.commit)
+        return refused if item.charges is None else refused or check_charges(item.charges)
 
+    def validate(command: CompleteTasks, level: int) -> Rejected | None:
+        return check_items("items", command.items, validate_item)
 
-def _validate_complete_item(item: CompleteItem) -> Rejected | None:
-    refused = validate_lease(item.task_id, item.fencing_token) or check_bytes(
-        "result", item.result, LIMITS.max_payload_bytes
-    )
-    if refused is None and item.commit is not None:
-        refused = check_commit(item.commit)
-    return refused if item.charges is None else refused or check_charges(item.charges)
+    return validate
 
 
 def _complete_cost(state: State, namespace: str, command: CompleteTasks) -> int:
@@ -216,7 +219,8 @@ def _commit(
     if task.flow is None:
         refused = None if commit is not None and commit.is_only_mail else not_in_workflow(task)
     else:
-        refused = check_marks(ctx, item.result, commit)
+        committed = () if commit is None else (commit.items, commit.children, commit.signals)
+        refused = check_marks(ctx, item.result, committed)
         if refused is None and commit is not None:
             refused = tables.flows.check_commit(ctx, task, commit)
     if refused is None and commit is not None and commit.has_mail:
@@ -236,20 +240,23 @@ def _without_mail(command: CompleteTasks) -> None:
             item.commit = replace(item.commit, messages=(), acks=())
 
 
-COMPLETE: Final = CommandSpec(
-    CompleteTasks,
-    _complete,
-    access=Access("coord.v1.Tasks/Complete", HOLDS),
-    validate=_validate_complete,
-    settle=_settle_items,
-    cost=_complete_cost,
-    legacy_digest=legacy.complete_digest,
-    trims=(
-        *legacy.COMPLETE_TRIMS,
-        Trim(MAILBOXES_LEVEL, _without_mail),
-        compression_trim("items", "result"),
-    ),
-)
+def complete_spec(check_commit: CheckCommit, node_row: NodeRow) -> CommandSpec:
+    """Declare `CompleteTasks`. A commit can contain workflow nodes, so `coord.core.domains` adds
+    this command to the domain with two functions of workflows."""
+    return CommandSpec(
+        CompleteTasks,
+        _complete,
+        access=Access("coord.v1.Tasks/Complete", HOLDS),
+        validate=_complete_validator(check_commit),
+        settle=_settle_items,
+        cost=_complete_cost,
+        legacy_digest=partial(legacy.complete_digest, node_row),
+        trims=(
+            *legacy.COMPLETE_TRIMS,
+            Trim(MAILBOXES_LEVEL, _without_mail),
+            compression_trim("items", "result"),
+        ),
+    )
 
 
 class ErrorClass(IntEnum):
@@ -425,4 +432,4 @@ RELEASE: Final = CommandSpec(
 
 _Report = HeartbeatTasks | CompleteTasks | FailTasks | ReleaseTasks
 
-COMMANDS: Final[tuple[CommandSpec, ...]] = (HEARTBEAT, COMPLETE, FAIL, RELEASE)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (HEARTBEAT, FAIL, RELEASE)
