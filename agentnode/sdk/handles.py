@@ -116,6 +116,12 @@ class Handle(Generic[R]):
         task = await client.tasks.fork(self.task_id, after=after, idempotency_key=idempotency_key)
         return Handle(task.task_id, self._connections, self._result_type, existed=task.existed)
 
+    async def set_priority(self, priority: int) -> TaskState:
+        """Change the priority of the unfinished task, and return its state. Higher values run
+        first."""
+        client = await self._connections.client()
+        return await client.tasks.set_priority(self.task_id, priority)
+
     async def cancel(self, reason: str = "") -> TaskState:
         """Cancel the task and return its state. If its handler is running, it is cancelled too."""
         client = await self._connections.client()

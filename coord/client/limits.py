@@ -10,7 +10,7 @@ from coord.client.context import ClientContext
 from coord.client.deployments import declarer
 from coord.client.scheduling_types import Breaker, Budget, Charges, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import NotFoundError
+from coord.client.transport.errors import NotFoundError, UnimplementedError
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask
 from coord.pb import common_pb2
@@ -18,6 +18,9 @@ from coord.pb import scheduling_pb2 as pb
 
 _SERVICE = "/coord.v1.Scheduling/"
 SET_LIMIT = ClientMethod(_SERVICE + "SetLimit", pb.SetLimitRequest, pb.SetLimitResponse)
+SET_KEY_BUDGET = ClientMethod(
+    _SERVICE + "SetKeyBudget", pb.SetKeyBudgetRequest, pb.SetKeyBudgetResponse
+)
 DELETE_LIMIT = ClientMethod(_SERVICE + "DeleteLimit", pb.DeleteLimitRequest, pb.DeleteLimitResponse)
 PAUSE_LIMIT = ClientMethod(_SERVICE + "PauseLimit", pb.PauseLimitRequest, pb.PauseLimitResponse)
 LIST_LIMITS = ClientMethod(
@@ -86,6 +89,24 @@ class Limits:
             )
 
         await self._core.write(SET_LIMIT, build, timeout_ms)
+
+    async def set_key_budget(
+        self, name: str, key: str, amount: int | None, *, timeout_ms: int | None = None
+    ) -> None:
+        """Give one key of a budget its own amount per period. 0 blocks the key, and None restores
+        the limit's amount. Spending stays counted. Raises NotFoundError if the limit does not
+        exist, and InvalidArgumentError if it lacks a budget or a `by` label."""
+        if not isinstance(key, str):  # None would select the tasks without the label
+            raise TypeError(f"key must be a string, not {type(key).__name__}")
+        if amount is not None and not isinstance(amount, int):
+            raise TypeError(f"amount must be an integer or None, not {type(amount).__name__}")
+        if amount is not None and amount < 0:
+            raise ValueError(f"amount must be 0 or more, not {amount}")
+
+        def build(header: common_pb2.RequestHeader) -> pb.SetKeyBudgetRequest:
+            return pb.SetKeyBudgetRequest(header=header, name=name, key=key, amount=amount)
+
+        await self._core.write(SET_KEY_BUDGET, build, timeout_ms)
 
     async def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
         """Delete a limit, which unblocks the tasks that name it. Raises NotFoundError
@@ -230,11 +251,13 @@ class Limits:
         *,
         most: int = PAGE_LIMITS,
         after: str | None = None,
+        blocked: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LimitKey]:
         """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
-        that are in use or have recorded state are listed; all others have their full capacity."""
+        that are in use or have recorded state are listed; all others have their full capacity.
+        With `blocked`, return only the keys that are blocked."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -242,8 +265,12 @@ class Limits:
         while len(found) < most:
             after = found[-1].key if found else after
             left = min(most - len(found), PAGE_LIMITS)
-            request = pb.ListLimitKeysRequest(name=name, limit=left, after_key=after)
+            request = pb.ListLimitKeysRequest(
+                name=name, limit=left, after_key=after, blocked=blocked
+            )
             reply = await self._core.ask(LIST_KEYS, request, deadline, stale)
+            if blocked and not all(info.blocked for info in reply.keys):
+                raise UnimplementedError("this node cannot list blocked keys: upgrade the cluster")
             found += [_key(info) for info in reply.keys]
             if not reply.more or not reply.keys:
                 break
@@ -287,7 +314,15 @@ def _limit(info: pb.LimitInfo) -> LimitInfo:
 
 def _key(info: pb.LimitKeyInfo) -> LimitKey:
     return LimitKey(
-        info.key, info.in_use, info.spent, info.breaker_state, info.paused_ms, info.opens_in_ms
+        info.key,
+        info.in_use,
+        info.spent,
+        info.breaker_state,
+        info.paused_ms,
+        info.opens_in_ms,
+        info.budget if info.HasField("budget") else None,
+        info.overridden,
+        info.blocked,
     )
 
 

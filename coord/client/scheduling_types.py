@@ -105,6 +105,9 @@ class LimitKey:
     breaker_state: str
     paused_ms: int
     opens_in_ms: int
+    budget: int | None = None  # the key's amount per period
+    overridden: bool = False  # that amount was set for this key
+    blocked: bool = False  # it has no capacity left, or too little for one of its ready tasks
 
 
 @dataclass(frozen=True, slots=True)

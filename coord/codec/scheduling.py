@@ -15,7 +15,9 @@ from coord.core.scheduling.commands import (
     SetLimit,
     SetWorker,
 )
+from coord.core.scheduling.limits.keys import OVERRIDES_LEVEL
 from coord.core.scheduling.needs import Demands, Needs, Term
+from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.tasks.attempts.spending import CHARGES_LEVEL, Charges
 from coord.core.tasks.commands.limits import Charged, ChargeTask, LimitTaken, ReturnLimit, TakeLimit
 from coord.pb import scheduling_pb2 as pb
@@ -32,6 +34,7 @@ class SchedulingKind(Kind):
     TAKE_LIMIT = 85
     RETURN_LIMIT = 86
     CHARGE = 87
+    SET_KEY_BUDGET = 88
 
 
 K = SchedulingKind
@@ -125,6 +128,7 @@ ROWS: Final = (
     row_of(K.TAKE_LIMIT, TakeLimit, _take_limit, reply=LimitTaken, level=LEVEL),
     row_of(K.RETURN_LIMIT, ReturnLimit, _return_limit, level=LEVEL),
     row_of(K.SET_LIMIT, SetLimit, _set_limit, level=LEVEL),
+    row_of(K.SET_KEY_BUDGET, SetKeyBudget, level=OVERRIDES_LEVEL),
     row_of(K.DELETE_LIMIT, DeleteLimit, level=LEVEL),
     row_of(K.PAUSE_LIMIT, PauseLimit, _pause_limit, level=LEVEL),
     row_of(

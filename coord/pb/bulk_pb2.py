@@ -22,7 +22,7 @@ except AttributeError:
 from coord.pb import workflow_pb2 as coord_dot_v1_dot_workflow__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/bulk.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x13\x63oord/v1/task.proto\x1a\x17\x63oord/v1/workflow.proto\"\xaf\x01\n\nTaskFilter\x12\r\n\x05queue\x18\x01 \x01(\t\x12#\n\x06states\x18\x02 \x03(\x0e\x32\x13.coord.v1.TaskState\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x30\n\x06labels\x18\x04 \x03(\x0b\x32 .coord.v1.TaskFilter.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xc7\x02\n\x0eWorkflowFilter\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\'\n\x06states\x18\x02 \x03(\x0e\x32\x17.coord.v1.WorkflowState\x12<\n\nattributes\x18\x03 \x03(\x0b\x32(.coord.v1.WorkflowFilter.AttributesEntry\x12\x34\n\x06ranges\x18\x04 \x03(\x0b\x32$.coord.v1.WorkflowFilter.RangesEntry\x1a\x46\n\x0f\x41ttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.coord.v1.FactValue:\x02\x38\x01\x1a\x42\n\x0bRangesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.coord.v1.FactRange:\x02\x38\x01\"\xa4\x02\n\x0f\x42ulkFindRequest\x12$\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x14.coord.v1.BulkAction\x12%\n\x05tasks\x18\x02 \x01(\x0b\x32\x14.coord.v1.TaskFilterH\x00\x12-\n\tworkflows\x18\x03 \x01(\x0b\x32\x18.coord.v1.WorkflowFilterH\x00\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x05 \x01(\x04\x12\x15\n\runtil_unix_ms\x18\x06 \x01(\x04\x12\x0b\n\x03ids\x18\x07 \x03(\t\x12\x10\n\x08revision\x18\x08 \x01(\x04\x12\r\n\x05\x61\x66ter\x18\t \x01(\x04\x12\r\n\x05limit\x18\n \x01(\r\x12\x11\n\tcount_all\x18\x0b \x01(\x08\x42\x08\n\x06\x66ilter\"\x80\x02\n\x10\x42ulkFindResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x0b\n\x03ids\x18\x03 \x03(\t\x12\r\n\x05\x63ount\x18\x04 \x01(\x04\x12:\n\x08\x65xcluded\x18\x05 \x03(\x0b\x32(.coord.v1.BulkFindResponse.ExcludedEntry\x12\x0c\n\x04next\x18\x06 \x01(\x04\x12\x19\n\x11searched_revision\x18\x07 \x01(\x04\x1a/\n\rExcludedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\xdd\x01\n\x10\x42ulkTasksRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12$\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x14.coord.v1.BulkAction\x12\x0b\n\x03ids\x18\x03 \x03(\t\x12\x10\n\x08revision\x18\x04 \x01(\x04\x12\r\n\x05queue\x18\x05 \x01(\t\x12#\n\x06states\x18\x06 \x03(\x0e\x32\x13.coord.v1.TaskState\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x17\n\x0funchanged_since\x18\x08 \x01(\x04\"\xcb\x01\n\x14\x42ulkWorkflowsRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12$\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x14.coord.v1.BulkAction\x12\x0b\n\x03ids\x18\x03 \x03(\t\x12\x10\n\x08revision\x18\x04 \x01(\x04\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\'\n\x06states\x18\x06 \x03(\x0e\x32\x17.coord.v1.WorkflowState\x12\x0e\n\x06reason\x18\x07 \x01(\t\"=\n\x0b\x42ulkFailure\x12\n\n\x02id\x18\x01 \x01(\t\x12\"\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x13.coord.v1.ItemError\"\x8a\x01\n\x11\x42ulkApplyResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x11\n\tprocessed\x18\x02 \x01(\r\x12\x0f\n\x07\x63hanged\x18\x03 \x01(\r\x12\'\n\x08\x66\x61ilures\x18\x04 \x03(\x0b\x32\x15.coord.v1.BulkFailure*p\n\nBulkAction\x12\x1b\n\x17\x42ULK_ACTION_UNSPECIFIED\x10\x00\x12\x16\n\x12\x42ULK_ACTION_CANCEL\x10\x01\x12\x15\n\x11\x42ULK_ACTION_RETRY\x10\x02\x12\x16\n\x12\x42ULK_ACTION_DELETE\x10\x03\x32\xdf\x01\n\x04\x42ulk\x12=\n\x04\x46ind\x12\x19.coord.v1.BulkFindRequest\x1a\x1a.coord.v1.BulkFindResponse\x12G\n\x0c\x41pplyToTasks\x12\x1a.coord.v1.BulkTasksRequest\x1a\x1b.coord.v1.BulkApplyResponse\x12O\n\x10\x41pplyToWorkflows\x12\x1e.coord.v1.BulkWorkflowsRequest\x1a\x1b.coord.v1.BulkApplyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/bulk.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x13\x63oord/v1/task.proto\x1a\x17\x63oord/v1/workflow.proto\"\xaf\x01\n\nTaskFilter\x12\r\n\x05queue\x18\x01 \x01(\t\x12#\n\x06states\x18\x02 \x03(\x0e\x32\x13.coord.v1.TaskState\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x30\n\x06labels\x18\x04 \x03(\x0b\x32 .coord.v1.TaskFilter.LabelsEntry\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xc7\x02\n\x0eWorkflowFilter\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\'\n\x06states\x18\x02 \x03(\x0e\x32\x17.coord.v1.WorkflowState\x12<\n\nattributes\x18\x03 \x03(\x0b\x32(.coord.v1.WorkflowFilter.AttributesEntry\x12\x34\n\x06ranges\x18\x04 \x03(\x0b\x32$.coord.v1.WorkflowFilter.RangesEntry\x1a\x46\n\x0f\x41ttributesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.coord.v1.FactValue:\x02\x38\x01\x1a\x42\n\x0bRangesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.coord.v1.FactRange:\x02\x38\x01\"\xc8\x02\n\x0f\x42ulkFindRequest\x12$\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x14.coord.v1.BulkAction\x12%\n\x05tasks\x18\x02 \x01(\x0b\x32\x14.coord.v1.TaskFilterH\x00\x12-\n\tworkflows\x18\x03 \x01(\x0b\x32\x18.coord.v1.WorkflowFilterH\x00\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x05 \x01(\x04\x12\x15\n\runtil_unix_ms\x18\x06 \x01(\x04\x12\x0b\n\x03ids\x18\x07 \x03(\t\x12\x10\n\x08revision\x18\x08 \x01(\x04\x12\r\n\x05\x61\x66ter\x18\t \x01(\x04\x12\r\n\x05limit\x18\n \x01(\r\x12\x11\n\tcount_all\x18\x0b \x01(\x08\x12\x15\n\x08priority\x18\x0c \x01(\x12H\x01\x88\x01\x01\x42\x08\n\x06\x66ilterB\x0b\n\t_priority\"\x80\x02\n\x10\x42ulkFindResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x0b\n\x03ids\x18\x03 \x03(\t\x12\r\n\x05\x63ount\x18\x04 \x01(\x04\x12:\n\x08\x65xcluded\x18\x05 \x03(\x0b\x32(.coord.v1.BulkFindResponse.ExcludedEntry\x12\x0c\n\x04next\x18\x06 \x01(\x04\x12\x19\n\x11searched_revision\x18\x07 \x01(\x04\x1a/\n\rExcludedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x81\x02\n\x10\x42ulkTasksRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12$\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x14.coord.v1.BulkAction\x12\x0b\n\x03ids\x18\x03 \x03(\t\x12\x10\n\x08revision\x18\x04 \x01(\x04\x12\r\n\x05queue\x18\x05 \x01(\t\x12#\n\x06states\x18\x06 \x03(\x0e\x32\x13.coord.v1.TaskState\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x17\n\x0funchanged_since\x18\x08 \x01(\x04\x12\x15\n\x08priority\x18\t \x01(\x12H\x00\x88\x01\x01\x42\x0b\n\t_priority\"\xcb\x01\n\x14\x42ulkWorkflowsRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12$\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x14.coord.v1.BulkAction\x12\x0b\n\x03ids\x18\x03 \x03(\t\x12\x10\n\x08revision\x18\x04 \x01(\x04\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\'\n\x06states\x18\x06 \x03(\x0e\x32\x17.coord.v1.WorkflowState\x12\x0e\n\x06reason\x18\x07 \x01(\t\"=\n\x0b\x42ulkFailure\x12\n\n\x02id\x18\x01 \x01(\t\x12\"\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x13.coord.v1.ItemError\"\x8a\x01\n\x11\x42ulkApplyResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x11\n\tprocessed\x18\x02 \x01(\r\x12\x0f\n\x07\x63hanged\x18\x03 \x01(\r\x12\'\n\x08\x66\x61ilures\x18\x04 \x03(\x0b\x32\x15.coord.v1.BulkFailure*\x8c\x01\n\nBulkAction\x12\x1b\n\x17\x42ULK_ACTION_UNSPECIFIED\x10\x00\x12\x16\n\x12\x42ULK_ACTION_CANCEL\x10\x01\x12\x15\n\x11\x42ULK_ACTION_RETRY\x10\x02\x12\x16\n\x12\x42ULK_ACTION_DELETE\x10\x03\x12\x1a\n\x16\x42ULK_ACTION_PRIORITIZE\x10\x04\x32\xdf\x01\n\x04\x42ulk\x12=\n\x04\x46ind\x12\x19.coord.v1.BulkFindRequest\x1a\x1a.coord.v1.BulkFindResponse\x12G\n\x0c\x41pplyToTasks\x12\x1a.coord.v1.BulkTasksRequest\x1a\x1b.coord.v1.BulkApplyResponse\x12O\n\x10\x41pplyToWorkflows\x12\x1e.coord.v1.BulkWorkflowsRequest\x1a\x1b.coord.v1.BulkApplyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,8 +37,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WORKFLOWFILTER_RANGESENTRY']._serialized_options = b'8\001'
   _globals['_BULKFINDRESPONSE_EXCLUDEDENTRY']._loaded_options = None
   _globals['_BULKFINDRESPONSE_EXCLUDEDENTRY']._serialized_options = b'8\001'
-  _globals['_BULKACTION']._serialized_start=1798
-  _globals['_BULKACTION']._serialized_end=1910
+  _globals['_BULKACTION']._serialized_start=1871
+  _globals['_BULKACTION']._serialized_end=2011
   _globals['_TASKFILTER']._serialized_start=103
   _globals['_TASKFILTER']._serialized_end=278
   _globals['_TASKFILTER_LABELSENTRY']._serialized_start=233
@@ -50,19 +50,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WORKFLOWFILTER_RANGESENTRY']._serialized_start=542
   _globals['_WORKFLOWFILTER_RANGESENTRY']._serialized_end=608
   _globals['_BULKFINDREQUEST']._serialized_start=611
-  _globals['_BULKFINDREQUEST']._serialized_end=903
-  _globals['_BULKFINDRESPONSE']._serialized_start=906
-  _globals['_BULKFINDRESPONSE']._serialized_end=1162
-  _globals['_BULKFINDRESPONSE_EXCLUDEDENTRY']._serialized_start=1115
-  _globals['_BULKFINDRESPONSE_EXCLUDEDENTRY']._serialized_end=1162
-  _globals['_BULKTASKSREQUEST']._serialized_start=1165
-  _globals['_BULKTASKSREQUEST']._serialized_end=1386
-  _globals['_BULKWORKFLOWSREQUEST']._serialized_start=1389
-  _globals['_BULKWORKFLOWSREQUEST']._serialized_end=1592
-  _globals['_BULKFAILURE']._serialized_start=1594
-  _globals['_BULKFAILURE']._serialized_end=1655
-  _globals['_BULKAPPLYRESPONSE']._serialized_start=1658
-  _globals['_BULKAPPLYRESPONSE']._serialized_end=1796
-  _globals['_BULK']._serialized_start=1913
-  _globals['_BULK']._serialized_end=2136
+  _globals['_BULKFINDREQUEST']._serialized_end=939
+  _globals['_BULKFINDRESPONSE']._serialized_start=942
+  _globals['_BULKFINDRESPONSE']._serialized_end=1198
+  _globals['_BULKFINDRESPONSE_EXCLUDEDENTRY']._serialized_start=1151
+  _globals['_BULKFINDRESPONSE_EXCLUDEDENTRY']._serialized_end=1198
+  _globals['_BULKTASKSREQUEST']._serialized_start=1201
+  _globals['_BULKTASKSREQUEST']._serialized_end=1458
+  _globals['_BULKWORKFLOWSREQUEST']._serialized_start=1461
+  _globals['_BULKWORKFLOWSREQUEST']._serialized_end=1664
+  _globals['_BULKFAILURE']._serialized_start=1666
+  _globals['_BULKFAILURE']._serialized_end=1727
+  _globals['_BULKAPPLYRESPONSE']._serialized_start=1730
+  _globals['_BULKAPPLYRESPONSE']._serialized_end=1868
+  _globals['_BULK']._serialized_start=2014
+  _globals['_BULK']._serialized_end=2237
 # @@protoc_insertion_point(module_scope)

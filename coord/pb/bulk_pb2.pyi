@@ -16,10 +16,12 @@ class BulkAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     BULK_ACTION_CANCEL: _ClassVar[BulkAction]
     BULK_ACTION_RETRY: _ClassVar[BulkAction]
     BULK_ACTION_DELETE: _ClassVar[BulkAction]
+    BULK_ACTION_PRIORITIZE: _ClassVar[BulkAction]
 BULK_ACTION_UNSPECIFIED: BulkAction
 BULK_ACTION_CANCEL: BulkAction
 BULK_ACTION_RETRY: BulkAction
 BULK_ACTION_DELETE: BulkAction
+BULK_ACTION_PRIORITIZE: BulkAction
 
 class TaskFilter(_message.Message):
     __slots__ = ("queue", "states", "type", "labels")
@@ -67,7 +69,7 @@ class WorkflowFilter(_message.Message):
     def __init__(self, name: _Optional[str] = ..., states: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowState, str]]] = ..., attributes: _Optional[_Mapping[str, _workflow_pb2.FactValue]] = ..., ranges: _Optional[_Mapping[str, _workflow_pb2.FactRange]] = ...) -> None: ...
 
 class BulkFindRequest(_message.Message):
-    __slots__ = ("action", "tasks", "workflows", "error", "since_unix_ms", "until_unix_ms", "ids", "revision", "after", "limit", "count_all")
+    __slots__ = ("action", "tasks", "workflows", "error", "since_unix_ms", "until_unix_ms", "ids", "revision", "after", "limit", "count_all", "priority")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     WORKFLOWS_FIELD_NUMBER: _ClassVar[int]
@@ -79,6 +81,7 @@ class BulkFindRequest(_message.Message):
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     COUNT_ALL_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
     action: BulkAction
     tasks: TaskFilter
     workflows: WorkflowFilter
@@ -90,7 +93,8 @@ class BulkFindRequest(_message.Message):
     after: int
     limit: int
     count_all: bool
-    def __init__(self, action: _Optional[_Union[BulkAction, str]] = ..., tasks: _Optional[_Union[TaskFilter, _Mapping]] = ..., workflows: _Optional[_Union[WorkflowFilter, _Mapping]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., count_all: bool = ...) -> None: ...
+    priority: int
+    def __init__(self, action: _Optional[_Union[BulkAction, str]] = ..., tasks: _Optional[_Union[TaskFilter, _Mapping]] = ..., workflows: _Optional[_Union[WorkflowFilter, _Mapping]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., count_all: bool = ..., priority: _Optional[int] = ...) -> None: ...
 
 class BulkFindResponse(_message.Message):
     __slots__ = ("header", "revision", "ids", "count", "excluded", "next", "searched_revision")
@@ -118,7 +122,7 @@ class BulkFindResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., revision: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ..., count: _Optional[int] = ..., excluded: _Optional[_Mapping[str, int]] = ..., next: _Optional[int] = ..., searched_revision: _Optional[int] = ...) -> None: ...
 
 class BulkTasksRequest(_message.Message):
-    __slots__ = ("header", "action", "ids", "revision", "queue", "states", "reason", "unchanged_since")
+    __slots__ = ("header", "action", "ids", "revision", "queue", "states", "reason", "unchanged_since", "priority")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     IDS_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +131,7 @@ class BulkTasksRequest(_message.Message):
     STATES_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     action: BulkAction
     ids: _containers.RepeatedScalarFieldContainer[str]
@@ -135,7 +140,8 @@ class BulkTasksRequest(_message.Message):
     states: _containers.RepeatedScalarFieldContainer[_task_pb2.TaskState]
     reason: str
     unchanged_since: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., action: _Optional[_Union[BulkAction, str]] = ..., ids: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[_task_pb2.TaskState, str]]] = ..., reason: _Optional[str] = ..., unchanged_since: _Optional[int] = ...) -> None: ...
+    priority: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., action: _Optional[_Union[BulkAction, str]] = ..., ids: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[_task_pb2.TaskState, str]]] = ..., reason: _Optional[str] = ..., unchanged_since: _Optional[int] = ..., priority: _Optional[int] = ...) -> None: ...
 
 class BulkWorkflowsRequest(_message.Message):
     __slots__ = ("header", "action", "ids", "revision", "name", "states", "reason")

@@ -149,6 +149,24 @@ class SetLimitResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
+class SetKeyBudgetRequest(_message.Message):
+    __slots__ = ("header", "name", "key", "amount")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    name: str
+    key: str
+    amount: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., key: _Optional[str] = ..., amount: _Optional[int] = ...) -> None: ...
+
+class SetKeyBudgetResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
 class DeleteLimitRequest(_message.Message):
     __slots__ = ("header", "name")
     HEADER_FIELD_NUMBER: _ClassVar[int]
@@ -304,20 +322,26 @@ class LimitInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: bool = ...) -> None: ...
 
 class LimitKeyInfo(_message.Message):
-    __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms")
+    __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms", "budget", "overridden", "blocked")
     KEY_FIELD_NUMBER: _ClassVar[int]
     IN_USE_FIELD_NUMBER: _ClassVar[int]
     SPENT_FIELD_NUMBER: _ClassVar[int]
     BREAKER_STATE_FIELD_NUMBER: _ClassVar[int]
     PAUSED_MS_FIELD_NUMBER: _ClassVar[int]
     OPENS_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    BUDGET_FIELD_NUMBER: _ClassVar[int]
+    OVERRIDDEN_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     key: str
     in_use: int
     spent: int
     breaker_state: str
     paused_ms: int
     opens_in_ms: int
-    def __init__(self, key: _Optional[str] = ..., in_use: _Optional[int] = ..., spent: _Optional[int] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ...) -> None: ...
+    budget: int
+    overridden: bool
+    blocked: bool
+    def __init__(self, key: _Optional[str] = ..., in_use: _Optional[int] = ..., spent: _Optional[int] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., budget: _Optional[int] = ..., overridden: bool = ..., blocked: bool = ...) -> None: ...
 
 class ListLimitsRequest(_message.Message):
     __slots__ = ("name", "limit", "after_name")
@@ -340,16 +364,18 @@ class ListLimitsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., limits: _Optional[_Iterable[_Union[LimitInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class ListLimitKeysRequest(_message.Message):
-    __slots__ = ("name", "key", "limit", "after_key")
+    __slots__ = ("name", "key", "limit", "after_key", "blocked")
     NAME_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     AFTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     name: str
     key: str
     limit: int
     after_key: str
-    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., limit: _Optional[int] = ..., after_key: _Optional[str] = ...) -> None: ...
+    blocked: bool
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., limit: _Optional[int] = ..., after_key: _Optional[str] = ..., blocked: bool = ...) -> None: ...
 
 class ListLimitKeysResponse(_message.Message):
     __slots__ = ("header", "keys", "more")

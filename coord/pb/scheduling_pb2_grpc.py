@@ -39,6 +39,11 @@ class SchedulingStub(object):
                 request_serializer=coord_dot_v1_dot_scheduling__pb2.SetLimitRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_scheduling__pb2.SetLimitResponse.FromString,
                 _registered_method=True)
+        self.SetKeyBudget = channel.unary_unary(
+                '/coord.v1.Scheduling/SetKeyBudget',
+                request_serializer=coord_dot_v1_dot_scheduling__pb2.SetKeyBudgetRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_scheduling__pb2.SetKeyBudgetResponse.FromString,
+                _registered_method=True)
         self.DeleteLimit = channel.unary_unary(
                 '/coord.v1.Scheduling/DeleteLimit',
                 request_serializer=coord_dot_v1_dot_scheduling__pb2.DeleteLimitRequest.SerializeToString,
@@ -101,6 +106,13 @@ class SchedulingServicer(object):
 
     def SetLimit(self, request, context):
         """Creates or replaces a limit. Current usage, spending and failures stay counted.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetKeyBudget(self, request, context):
+        """Gives one key of a budget its own amount, or removes that override. Spending stays counted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -191,6 +203,11 @@ def add_SchedulingServicer_to_server(servicer, server):
                     request_deserializer=coord_dot_v1_dot_scheduling__pb2.SetLimitRequest.FromString,
                     response_serializer=coord_dot_v1_dot_scheduling__pb2.SetLimitResponse.SerializeToString,
             ),
+            'SetKeyBudget': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetKeyBudget,
+                    request_deserializer=coord_dot_v1_dot_scheduling__pb2.SetKeyBudgetRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_scheduling__pb2.SetKeyBudgetResponse.SerializeToString,
+            ),
             'DeleteLimit': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteLimit,
                     request_deserializer=coord_dot_v1_dot_scheduling__pb2.DeleteLimitRequest.FromString,
@@ -274,6 +291,33 @@ class Scheduling(object):
             '/coord.v1.Scheduling/SetLimit',
             coord_dot_v1_dot_scheduling__pb2.SetLimitRequest.SerializeToString,
             coord_dot_v1_dot_scheduling__pb2.SetLimitResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetKeyBudget(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Scheduling/SetKeyBudget',
+            coord_dot_v1_dot_scheduling__pb2.SetKeyBudgetRequest.SerializeToString,
+            coord_dot_v1_dot_scheduling__pb2.SetKeyBudgetResponse.FromString,
             options,
             channel_credentials,
             insecure,

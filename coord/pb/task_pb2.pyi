@@ -621,6 +621,24 @@ class CancelTaskResponse(_message.Message):
     state: TaskState
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ...) -> None: ...
 
+class SetTaskPriorityRequest(_message.Message):
+    __slots__ = ("header", "task_id", "priority")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    priority: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., priority: _Optional[int] = ...) -> None: ...
+
+class SetTaskPriorityResponse(_message.Message):
+    __slots__ = ("header", "state")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    state: TaskState
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ...) -> None: ...
+
 class RetryTaskRequest(_message.Message):
     __slots__ = ("header", "task_id")
     HEADER_FIELD_NUMBER: _ClassVar[int]

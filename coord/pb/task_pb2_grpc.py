@@ -84,6 +84,11 @@ class TasksStub(object):
                 request_serializer=coord_dot_v1_dot_task__pb2.CancelTaskRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_task__pb2.CancelTaskResponse.FromString,
                 _registered_method=True)
+        self.SetPriority = channel.unary_unary(
+                '/coord.v1.Tasks/SetPriority',
+                request_serializer=coord_dot_v1_dot_task__pb2.SetTaskPriorityRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_task__pb2.SetTaskPriorityResponse.FromString,
+                _registered_method=True)
         self.Retry = channel.unary_unary(
                 '/coord.v1.Tasks/Retry',
                 request_serializer=coord_dot_v1_dot_task__pb2.RetryTaskRequest.SerializeToString,
@@ -197,6 +202,13 @@ class TasksServicer(object):
 
     def Cancel(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetPriority(self, request, context):
+        """Changes the priority of an unfinished task, or of its whole gang.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -317,6 +329,11 @@ def add_TasksServicer_to_server(servicer, server):
                     servicer.Cancel,
                     request_deserializer=coord_dot_v1_dot_task__pb2.CancelTaskRequest.FromString,
                     response_serializer=coord_dot_v1_dot_task__pb2.CancelTaskResponse.SerializeToString,
+            ),
+            'SetPriority': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetPriority,
+                    request_deserializer=coord_dot_v1_dot_task__pb2.SetTaskPriorityRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_task__pb2.SetTaskPriorityResponse.SerializeToString,
             ),
             'Retry': grpc.unary_unary_rpc_method_handler(
                     servicer.Retry,
@@ -634,6 +651,33 @@ class Tasks(object):
             '/coord.v1.Tasks/Cancel',
             coord_dot_v1_dot_task__pb2.CancelTaskRequest.SerializeToString,
             coord_dot_v1_dot_task__pb2.CancelTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetPriority(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Tasks/SetPriority',
+            coord_dot_v1_dot_task__pb2.SetTaskPriorityRequest.SerializeToString,
+            coord_dot_v1_dot_task__pb2.SetTaskPriorityResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from coord.client import (
+    Budget,
     Charges,
     Client,
     Compare,
@@ -212,6 +213,12 @@ async def _(face: Face, _: Cluster) -> None:
     task = await face.claimed()
     await face.call("tasks.complete", task, b"r")
     assert await face.call("tasks.result", task.task_id) == b"r"
+
+
+@sample("tasks.set_priority")
+async def _(face: Face, _: Cluster) -> None:
+    _, task_id = await face.submitted()
+    assert await face.call("tasks.set_priority", task_id, -1) is TaskState.READY
 
 
 @sample("tasks.cancel")
@@ -425,6 +432,15 @@ async def _(face: Face, _: Cluster) -> None:
     assert [one.key for one in await face.call("limits.keys", name)] == ["ada"]
     await face.call("limits.resume", name, key="ada")
     assert (await face.call("limits.get_key", name, "ada")).paused_ms == 0
+    await face.call("limits.delete", name)
+
+
+@sample("limits.set_key_budget")
+async def _(face: Face, _: Cluster) -> None:
+    name = new("limit")
+    await face.call("limits.set", name, budget=Budget(5), by="user")
+    await face.call("limits.set_key_budget", name, "ada", 7)
+    assert (await face.call("limits.get_key", name, "ada")).budget == 7
     await face.call("limits.delete", name)
 
 

@@ -52,12 +52,14 @@ from coord.core.mailboxes.sending import ReplyToRequest, SendMessage
 from coord.core.mailboxes.settings import SetAgent, SetMember
 from coord.core.scheduling.commands import DeleteLimit, DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
+from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession
 from coord.core.tasks.attempts.spending import Charges
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.limits import ChargeTask, ReturnLimit, TakeLimit
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.core.tasks.commands.priority import SetTaskPriority
 from coord.core.tasks.commands.queues import (
     DeleteQueue,
     PauseQueue,
@@ -418,6 +420,14 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         ),
         SetLimit("l", 2, True, 3, 4, 5, 6, 7, True, 8, 9, 10, 110),
     ),
+    K.SET_KEY_BUDGET: (
+        scheduling_pb2.SetKeyBudgetRequest(header=HEADER, name="l", key="k", amount=3),
+        SetKeyBudget("l", "k", 3),
+    ),
+    K.SET_TASK_PRIORITY: (
+        task_pb2.SetTaskPriorityRequest(header=HEADER, task_id="t1", priority=-3),
+        SetTaskPriority("t1", -3),
+    ),
     K.DELETE_LIMIT: (
         scheduling_pb2.DeleteLimitRequest(header=HEADER, name="l"),
         DeleteLimit("l"),
@@ -472,8 +482,9 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             states=[2],
             reason="r",
             unchanged_since=4,
+            priority=5,
         ),
-        BulkTasks(1, ("t1",), 3, "q", (2,), "r", 4),
+        BulkTasks(1, ("t1",), 3, "q", (2,), "r", 4, 5),
     ),
     K.BULK_WORKFLOWS: (
         bulk_pb2.BulkWorkflowsRequest(

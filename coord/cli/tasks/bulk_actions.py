@@ -33,12 +33,17 @@ from coord.terminal.progress import progress_bar
 from coord.terminal.text import counted
 from coord.textfiles import read_lines, standard_input
 
-task_app = group("bulk", "Cancel, retry or delete all tasks that match a filter.")
+task_app = group("bulk", "Cancel, retry, delete or prioritize all tasks that match a filter.")
 workflow_app = group("bulk", "Cancel, retry or delete all workflows that match a filter.")
 
 _State = TypeVar("_State", TaskState, WorkflowState)
 
-_PAST: Final = {"cancel": "cancelled", "retry": "retried", "delete": "deleted"}
+_PAST: Final = {
+    "cancel": "cancelled",
+    "retry": "retried",
+    "delete": "deleted",
+    "prioritize": "changed",
+}
 _TASK_HELP: Final = {
     BulkAction.CANCEL: "Cancel the unfinished tasks that match.",
     BulkAction.RETRY: "Requeue the dead and cancelled tasks that match, with fresh attempts.",
@@ -136,7 +141,7 @@ def _add_task_command(action: BulkAction) -> None:
         yes: Yes = False,
     ) -> None:
         where = task_filter(queue, everywhere, state, kind, label, error, since, until)
-        await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
+        await execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
 
     _register(task_app, action, command, _TASK_HELP[action])
 
@@ -166,7 +171,7 @@ def _add_workflow_command(action: BulkAction) -> None:
             since_unix_ms=bound_ms(since, "--since"),
             until_unix_ms=bound_ms(until, "--until"),
         )
-        await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
+        await execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
 
     _register(workflow_app, action, command, _WORKFLOW_HELP[action])
 
@@ -197,7 +202,7 @@ def _states(names: Iterable[str], kind: type[_State]) -> list[_State]:
     return [known[name] for name in names]
 
 
-async def _execute(
+async def execute(
     cli: Remote,
     action: BulkAction,
     where: TaskFilter | WorkflowFilter,
@@ -206,18 +211,21 @@ async def _execute(
     *,
     dry_run: bool,
     yes: bool,
+    priority: int | None = None,
 ) -> None:
+    """Count the matches, ask for confirmation, apply the action and report the result."""
     check_period(where)
     async with cli.client() as client:
         with progress_bar("counting", None):
-            plan = await client.bulk.count(action, where, revision=revision)
+            plan = await client.bulk.count(action, where, revision=revision, priority=priority)
     if not cli.out.is_json:
         for line in _plan_lines(plan):
             cli.out.line(line)
     result = BulkProgress(plan.count)
     if plan.count and not dry_run:
         if not yes:
-            confirm(cli, f"{plan.action.capitalize()} {_runs(plan, plan.count)}")
+            verb = action.capitalize() if priority is None else "Change"
+            confirm(cli, f"{verb} {_runs(plan, plan.count)}")
         result = await _run(cli, plan, reason)
     _report(cli, plan, result, dry_run=dry_run)
 
@@ -229,7 +237,8 @@ def _runs(plan: BulkPlan, count: int) -> str:
 def _plan_lines(plan: BulkPlan) -> list[str]:
     more = ", ..." if plan.count > len(plan.sample) else ""
     sample = f": {', '.join(plan.sample)}{more}" if plan.sample else ""
-    lines = [f"{_runs(plan, plan.count)} to {plan.action}{sample}"]
+    verb = plan.action if plan.priority is None else f"set to priority {plan.priority}"
+    lines = [f"{_runs(plan, plan.count)} to {verb}{sample}"]
     return lines + [f"{_runs(plan, n)} excluded: {why}" for why, n in sorted(plan.excluded.items())]
 
 
@@ -309,6 +318,6 @@ def _report(cli: Remote, plan: BulkPlan, result: BulkProgress, *, dry_run: bool)
         raise CommandError(f"{_runs(plan, result.failed)} could not be {_PAST[plan.action]}")
 
 
-for _action in BulkAction:
+for _action in _TASK_HELP:
     _add_task_command(_action)
     _add_workflow_command(_action)

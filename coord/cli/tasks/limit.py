@@ -10,10 +10,19 @@ import typer
 
 from coord.cli.amounts import AMOUNT, period_ms, period_text, rate, unix_ms
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import Column
+from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Breaker, Budget, Client, LimitInfo, LimitKey, Rate
+from coord.client import (
+    Breaker,
+    Budget,
+    Client,
+    LimitInfo,
+    LimitKey,
+    NotFoundError,
+    PermissionDeniedError,
+    Rate,
+)
 from coord.client.limits import LONGEST_PAUSE_MS
 from coord.terminal.options import whole
 from coord.terminal.text import duration
@@ -41,7 +50,14 @@ COLUMNS = (
     Column("breaker", rank=3),
     Column("by", rank=1),
 )
-KEY_COLUMNS = (Column("key", wraps=True), "state", "in use", "spent", Column("breaker", rank=1))
+KEY_COLUMNS = (
+    Column("key", wraps=True),
+    "state",
+    "in use",
+    "spent",
+    Column("breaker", rank=1),
+    "budget",
+)
 
 
 @remote(app, "set")
@@ -78,7 +94,6 @@ async def set_limit(
         int | None,
         whole(
             "--budget",
-            low=1,
             high=AMOUNT,
             help="Spending budget, in whole units of your choice. Cannot be combined with --slots "
             "or --rate.",
@@ -142,11 +157,29 @@ async def set_limit(
             show_default="shared by all tasks",
         ),
     ] = "",
+    key: Annotated[
+        str | None,
+        typer.Option(
+            "--key",
+            metavar="VALUE",
+            help="With --budget: set the amount for this value of the limit's label only, and keep "
+            "all other settings. A budget of 0 blocks the key.",
+            show_default="the whole limit",
+        ),
+    ] = None,
 ) -> None:
     """Create a limit, or replace all of its settings.
 
     Settings that you omit are removed. Current usage and spending are kept, and running tasks are
     not affected."""
+    if key is not None:
+        if budget is None or any((slots, per_time, burst, per, breaker, by)):
+            why = "all other settings belong to the whole limit"
+            raise CommandError(f"--key requires --budget and nothing else: {why}", USAGE)
+        await _set_key_budget(cli, name, key, budget)
+        return
+    if budget == 0:
+        raise CommandError("--budget 0 requires --key; to block all tasks, pause the limit", USAGE)
     if slots is None and not per_time and budget is None and breaker is None:
         raise CommandError("specify what to limit: --slots, --rate, --budget or --breaker", USAGE)
     if (burst and not per_time) or (per and budget is None):
@@ -154,6 +187,7 @@ async def set_limit(
     budget_ms = period_ms(per, "--per") if per else 0
     wanted_rate = rate(per_time, burst) if per_time else None
     async with cli.client() as client:
+        before = await _existing(client, name)
         await client.limits.set(
             name,
             slots=slots,
@@ -162,7 +196,42 @@ async def set_limit(
             breaker=Breaker(breaker, min_calls, open_ms, window_ms) if breaker else None,
             by=by,
         )
-        show(cli, await client.limits.get(name))
+        after = await client.limits.get(name)
+    if before is not None:
+        _warn_of_losses(before, after)
+    show(cli, after)
+
+
+async def _existing(client: Client, name: str) -> LimitInfo | None:
+    try:
+        return await client.limits.get(name)
+    except (NotFoundError, PermissionDeniedError):
+        return None
+
+
+def _warn_of_losses(before: LimitInfo, after: LimitInfo) -> None:
+    for part in ("slots", "rate", "budget", "breaker", "by"):
+        if getattr(before, part) and not getattr(after, part):
+            note(f"warning: --{part} was not repeated, so that setting was removed")
+    old, new = before.budget, after.budget
+    if old and new and (before.by, old.period_ms) != (after.by, new.period_ms):
+        note("warning: --by or --per has changed, so spending starts again at 0")
+
+
+@remote(app, "unset")
+async def unset(
+    cli: Remote,
+    name: Name,
+    key: Annotated[str, typer.Option("--key", metavar="VALUE", help="Value of the limit's label.")],
+) -> None:
+    """Remove a key's own budget, so that the limit's amount applies again."""
+    await _set_key_budget(cli, name, key, None)
+
+
+async def _set_key_budget(cli: Remote, name: str, key: str, amount: int | None) -> None:
+    async with cli.client() as client:
+        await client.limits.set_key_budget(name, key, amount)
+        show_key(cli, await client.limits.get_key(name, key))
 
 
 @remote(app, "list")
@@ -200,6 +269,7 @@ async def keys(
         str | None,
         typer.Option(metavar="KEY", help="Start after this key.", show_default="the beginning"),
     ] = None,
+    blocked: Annotated[bool, typer.Option("--blocked", help="List only blocked keys.")] = False,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
@@ -207,13 +277,15 @@ async def keys(
     capacity."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        found = await client.limits.keys(name, most=most, after=after, stale=allowed)
+        found = await client.limits.keys(
+            name, most=most, after=after, blocked=blocked, stale=allowed
+        )
     show_age(allowed)
     if cli.out.is_json:
         cli.out.json({"keys": [asdict(one) for one in found], **age_json(allowed)})
         return
     rows = [tuple(key_facts(one).values()) for one in found]
-    cli.out.table(KEY_COLUMNS, rows, "no keys in use")
+    cli.out.table(KEY_COLUMNS, rows, "no blocked keys" if blocked else "no keys in use")
 
 
 @remote(app, "delete")
@@ -332,11 +404,19 @@ def key_facts(key: LimitKey) -> dict[str, object]:
     """Return the properties of a key of a limit for people, in the order of the table."""
     return {
         "key": key.key or "(without the label)",
-        "state": time_state(key) or "ok",
+        "state": key_state(key),
         "in use": key.in_use,
         "spent": key.spent,
         "breaker": key.breaker_state.replace("_", " "),
+        "budget": "" if key.budget is None else f"{key.budget}{' (override)' * key.overridden}",
     }
+
+
+def key_state(key: LimitKey) -> str:
+    until = time_state(key)
+    if key.blocked and not key.paused_ms:
+        return f"blocked, {until}" if until else "blocked"
+    return until or "ok"
 
 
 def breaker_text(limit: LimitInfo) -> str:

@@ -16,6 +16,7 @@ from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
 from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.journal import journal
+from coord.cli.tasks.priority import SignedCommand, set_priority
 from coord.cli.tasks.resolve import parked, resolve
 from coord.cli.tasks.submit import submit
 from coord.cli.tasks.task_types import types
@@ -145,6 +146,7 @@ async def cancel(
     report_state(cli, task_id, str(state))
 
 
+remote(app, "priority", SignedCommand)(set_priority)
 remote(app, "approvals")(approvals)
 remote(app, "approve")(approve)
 remote(app, "reject")(reject)

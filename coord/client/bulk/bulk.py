@@ -37,7 +37,7 @@ _RECHECKS: Final = 3
 
 
 class Bulk:
-    """Cancel, retry or delete the tasks or workflows that match a filter:
+    """Cancel, retry, delete or prioritize the tasks or workflows that match a filter:
 
         plan = await client.bulk.count(BulkAction.RETRY, TaskFilter(queue="emails"))
         result = await client.bulk.run(plan)
@@ -53,15 +53,17 @@ class Bulk:
         where: TaskFilter | WorkflowFilter,
         *,
         revision: int = 0,
+        priority: int | None = None,
         timeout_ms: int | None = None,
     ) -> BulkPlan:
         """Count what an action would change, and return a plan for `run`. Nothing is changed.
+        PRIORITIZE applies only to tasks, and requires their new `priority`.
 
         The plan covers only what exists now, or existed at the `revision` of an earlier plan. For a
         retry or deletion, it must also have finished by then. Raises NotFoundError if the queue
         does not exist, and InvalidArgumentError if the action applies to none of the states."""
         action = BulkAction(action)
-        request = _find_request(action, where, revision)
+        request = _find_request(action, where, revision, priority)
         request.limit, request.count_all = _SAMPLE, True
         count, excluded = 0, Counter[str]()
         sample: list[str] = []
@@ -71,7 +73,9 @@ class Bulk:
             sample += page.ids[: _SAMPLE - len(sample)]
             excluded.update(dict(page.excluded))
             if not page.next:
-                return BulkPlan(action, where, page.revision, count, tuple(sample), dict(excluded))
+                return BulkPlan(
+                    action, where, page.revision, count, tuple(sample), dict(excluded), priority
+                )
             request.revision, request.after = page.revision, page.next
 
     async def run(
@@ -94,11 +98,12 @@ class Bulk:
         action stops if you stop iterating."""
         if not plan.revision and plan.count:
             raise ValueError("the plan has no revision: get one from `count`")
-        request = _find_request(BulkAction(plan.action), plan.filter, plan.revision)
+        request = _find_request(BulkAction(plan.action), plan.filter, plan.revision, plan.priority)
         request.limit = _BATCH
         # The state machine does not search errors. A new attempt may replace the error of an
         # unfinished task, so tasks that changed after the search are skipped and searched again.
-        rechecks = plan.action == BulkAction.CANCEL and bool(plan.filter.error)
+        is_unfinished = plan.action in {BulkAction.CANCEL, BulkAction.PRIORITIZE}
+        rechecks = is_unfinished and bool(plan.filter.error)
         progress, passes = BulkProgress(plan.count), 0
         while plan.revision:
             page = await self._core.read(BULK_FIND, request, timeout_ms)
@@ -138,7 +143,12 @@ class Bulk:
         def for_tasks(header: common_pb2.RequestHeader) -> pb.BulkTasksRequest:
             queue, states = search.tasks.queue, search.tasks.states
             return pb.BulkTasksRequest(
-                header=header, queue=queue, states=states, unchanged_since=unchanged_since, **shared
+                header=header,
+                queue=queue,
+                states=states,
+                unchanged_since=unchanged_since,
+                priority=search.priority if search.HasField("priority") else None,
+                **shared,
             )
 
         def for_workflows(header: common_pb2.RequestHeader) -> pb.BulkWorkflowsRequest:
@@ -162,7 +172,7 @@ def _advanced(progress: BulkProgress, reply: pb.BulkApplyResponse) -> BulkProgre
 
 
 def _find_request(
-    action: BulkAction, where: TaskFilter | WorkflowFilter, revision: int
+    action: BulkAction, where: TaskFilter | WorkflowFilter, revision: int, priority: int | None
 ) -> pb.BulkFindRequest:
     if not isinstance(where, TaskFilter | WorkflowFilter):
         raise TypeError(f"expected a TaskFilter or WorkflowFilter, not {type(where).__name__}")
@@ -180,6 +190,7 @@ def _find_request(
         until_unix_ms=where.until_unix_ms,
         ids=() if where.ids is None else list(where.ids) or [""],  # nothing has the empty ID
         revision=revision,
+        priority=priority,
     )
     if isinstance(where, TaskFilter):
         request.tasks.CopyFrom(

@@ -16,6 +16,7 @@ class BulkAction(StrEnum):
     CANCEL = "cancel"  # unfinished tasks, and running or paused workflows
     RETRY = "retry"  # dead or cancelled tasks, and failed or timed-out workflows
     DELETE = "delete"  # finished tasks and workflows
+    PRIORITIZE = "prioritize"  # unfinished tasks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,8 +48,8 @@ class WorkflowFilter:
 
 @dataclass(frozen=True, slots=True)
 class BulkPlan:
-    """A bulk action that has been counted. Its first four fields are enough to run it, even in
-    another process."""
+    """A bulk action that has been counted. Its first four fields and `priority` are enough to run
+    it, even in another process."""
 
     action: BulkAction
     filter: TaskFilter | WorkflowFilter
@@ -56,6 +57,7 @@ class BulkPlan:
     count: int
     sample: tuple[str, ...] = ()  # the IDs of the ten oldest matches
     excluded: Mapping[str, int] = field(default_factory=dict)  # ineligible matches, by reason
+    priority: int | None = None  # the new priority, for PRIORITIZE
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ __all__ = ["Bulk"]
 
 
 class Bulk:
-    """Cancel, retry or delete the tasks or workflows that match a filter:
+    """Cancel, retry, delete or prioritize the tasks or workflows that match a filter:
 
         plan = client.bulk.count(BulkAction.RETRY, TaskFilter(queue="emails"))
         result = client.bulk.run(plan)
@@ -32,15 +32,19 @@ class Bulk:
         where: TaskFilter | WorkflowFilter,
         *,
         revision: int = 0,
+        priority: int | None = None,
         timeout_ms: int | None = None,
     ) -> BulkPlan:
         """Count what an action would change, and return a plan for `run`. Nothing is changed.
+        PRIORITIZE applies only to tasks, and requires their new `priority`.
 
         The plan covers only what exists now, or existed at the `revision` of an earlier plan. For a
         retry or deletion, it must also have finished by then. Raises NotFoundError if the queue
         does not exist, and InvalidArgumentError if the action applies to none of the states."""
         return self._loop.run(
-            self._inner.count(action, where, revision=revision, timeout_ms=timeout_ms)
+            self._inner.count(
+                action, where, revision=revision, priority=priority, timeout_ms=timeout_ms
+            )
         )
 
     def run(

@@ -55,6 +55,14 @@ class Limits:
             )
         )
 
+    def set_key_budget(
+        self, name: str, key: str, amount: int | None, *, timeout_ms: int | None = None
+    ) -> None:
+        """Give one key of a budget its own amount per period. 0 blocks the key, and None restores
+        the limit's amount. Spending stays counted. Raises NotFoundError if the limit does not
+        exist, and InvalidArgumentError if it lacks a budget or a `by` label."""
+        self._loop.run(self._inner.set_key_budget(name, key, amount, timeout_ms=timeout_ms))
+
     def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
         """Delete a limit, which unblocks the tasks that name it. Raises NotFoundError
         (LIMIT_NOT_FOUND) if it does not exist."""
@@ -144,13 +152,17 @@ class Limits:
         *,
         most: int = PAGE_LIMITS,
         after: str | None = None,
+        blocked: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LimitKey]:
         """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
-        that are in use or have recorded state are listed; all others have their full capacity."""
+        that are in use or have recorded state are listed; all others have their full capacity. With
+        `blocked`, return only the keys that are blocked."""
         return self._loop.run(
-            self._inner.keys(name, most=most, after=after, stale=stale, timeout_ms=timeout_ms)
+            self._inner.keys(
+                name, most=most, after=after, blocked=blocked, stale=stale, timeout_ms=timeout_ms
+            )
         )
 
     def get_key(

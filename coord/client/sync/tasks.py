@@ -45,6 +45,14 @@ class Tasks:
         self._loop = loop
         self._inner = inner
 
+    def set_priority(
+        self, task_id: str, priority: int, *, timeout_ms: int | None = None
+    ) -> TaskState:
+        """Change the priority of an unfinished task, or of its whole gang, and return its state.
+        Higher values run first. A running task is not interrupted: the priority applies when it is
+        next queued. Raises FailedPreconditionError (TASK_FINISHED) if the task has finished."""
+        return self._loop.run(self._inner.set_priority(task_id, priority, timeout_ms=timeout_ms))
+
     def approvals(
         self,
         task_id: str = "",

@@ -32,6 +32,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.retrying import lost_leases_allowed
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.core.tasks.commands.priority import PRIORITY_LEVEL, SetTaskPriority
 from coord.core.tasks.commands.queues import (
     DeleteQueue,
     PauseQueue,
@@ -81,6 +82,7 @@ class TaskKind(Kind):
     SET_QUEUE = 20
     DELETE_QUEUE = 21
     MATCH_TASKS = 23
+    SET_TASK_PRIORITY = 89
     SET_NAMESPACE_QUOTA = 130
 
 
@@ -439,6 +441,7 @@ ROWS: Final = (
     row_of(
         K.RELEASE_TASKS, ReleaseTasks, _release, _outcomes(task_pb2.ReleaseResponse), counted=_ITEMS
     ),
+    row_of(K.SET_TASK_PRIORITY, SetTaskPriority, reply=TaskChanged, level=PRIORITY_LEVEL),
     row_of(K.CANCEL_TASK, CancelTask, reply=TaskChanged),
     row_of(K.RETRY_TASK, RetryTask, reply=TaskChanged),
     row_of(K.REDRIVE_QUEUE, RedriveQueue, _redrive, reply=Redriven),

@@ -33,6 +33,7 @@ class Limits:
     max_queues_per_call: int = 64
     # ---- scheduling (level 3)
     max_limits: int = 100_000  # named ones
+    max_budget_overrides: int = 10_000  # keys of one limit that have their own budget
     max_limits_per_task: int = 8
     max_limit_uses: int = 64  # limits that a running task acquires itself and holds concurrently
     max_terms: int = 16  # a task's conditions on worker labels

@@ -15,20 +15,23 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.bulk.rules import (
+    LEVEL_8_TASK_STATES,
     TASK_STATES,
     WORKFLOW_STATES,
     Action,
     States,
+    check_new_priority,
     check_states,
     is_covered,
     task_exclusion,
     wanted_states,
     workflow_exclusion,
 )
-from coord.core.domain import CommandSpec, Domain
+from coord.core.domain import CommandSpec, Domain, Trim
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
+from coord.core.tasks.commands.priority import PRIORITY_LEVEL, set_priority
 from coord.core.tasks.lifecycle.ending import cancel, forget
 from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.records import Task, serial_of
@@ -73,6 +76,7 @@ class BulkTasks:
     states: tuple[int, ...] = ()
     reason: str = ""
     unchanged_since: int = 0
+    priority: int | None = None
 
 
 @dataclass(slots=True)
@@ -114,9 +118,15 @@ def _validate(command: BulkTasks | BulkWorkflows, of: States) -> Rejected | None
 
 
 def _validate_tasks(command: BulkTasks, level: int) -> Rejected | None:
-    return _validate(command, TASK_STATES) or validate_name(
-        "queue", command.queue, empty_allowed=True
+    return (
+        _validate(command, TASK_STATES if level >= PRIORITY_LEVEL else LEVEL_8_TASK_STATES)
+        or check_new_priority(command.action, command.priority)
+        or validate_name("queue", command.queue, empty_allowed=True)
     )
+
+
+def _without_priority(command: BulkTasks) -> None:
+    command.priority = None
 
 
 def _validate_workflows(command: BulkWorkflows, level: int) -> Rejected | None:
@@ -136,7 +146,9 @@ def _spans(state: State, namespace: str, command: BulkTasks | BulkWorkflows) -> 
 
 def _subject(command: BulkTasks | BulkWorkflows) -> str:
     """A request may be denied before it is validated."""
-    verb = Action(command.action).name.lower() if command.action in TASK_STATES else "?"
+    verb = Action(command.action).name.lower() if command.action in LEVEL_8_TASK_STATES else "?"
+    if isinstance(command, BulkTasks) and command.priority is not None:
+        verb = f"priority {command.priority} for"
     return f"{verb} {len(command.ids)} in {_scope(command) or '*'}"
 
 
@@ -158,7 +170,7 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
     states = wanted_states(action, command.states, TASK_STATES)
     processed = 0
     for task_id in command.ids:
-        if processed and ctx.scans_left <= 0:
+        if processed and (ctx.scans_left <= 0 or changed >= len(command.ids)):  # gangs add tasks
             break
         processed += 1
         task = tasks.task_here(ctx, task_id)
@@ -170,10 +182,13 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
             and is_covered(action, command.revision, task)
             and command.queue in {"", task.queue[1]}
             and not 0 < command.unchanged_since < task.mod_revision
-            and not task_exclusion(tasks, action, task, ctx.level)
+            and not task_exclusion(tasks, action, task, ctx.level, command.priority)
         ):
-            _change_task(ctx, tasks, task, command)
-            changed += 1
+            if command.priority is None:
+                _change_task(ctx, tasks, task, command)
+                changed += 1
+            else:
+                changed += set_priority(ctx, tasks, task, command.priority)
     if changed and action == Action.DELETE:
         ctx.next_revision()
     return BulkApplied(processed, changed, (), ctx.revision)
@@ -272,6 +287,7 @@ BULK: Final = Domain(
             validate=_validate_tasks,
             settle=_settle_tasks,
             cost=_tasks_cost,
+            trims=(Trim(PRIORITY_LEVEL, _without_priority),),
         ),
         CommandSpec(
             BulkWorkflows,

@@ -41,6 +41,7 @@ class Search(NamedTuple):
     labels: Labels = ()
     attributes: Facts = ()
     ranges: Ranges = ()
+    priority: int | None = None
 
     def includes_time(self, unix_ms: int) -> bool:
         until_ms = self.until_unix_ms
@@ -102,7 +103,9 @@ def _match_task(state: State, search: Search, serial: int) -> Match | None:
     ):
         return None
     return Match(
-        serial, task.task_id, task_exclusion(state.task_tables, search.action, task, state.level)
+        serial,
+        task.task_id,
+        task_exclusion(state.task_tables, search.action, task, state.level, search.priority),
     )
 
 

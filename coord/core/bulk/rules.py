@@ -13,6 +13,7 @@ from typing import Final
 
 from coord.core.base.bounds import invalid
 from coord.core.base.refusal import Reason, Rejected
+from coord.core.tasks.commands.priority import check_priority
 from coord.core.tasks.lifecycle.readmitting import check_readmission
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CANCELLED, DEAD, FINISHED, TaskState
@@ -32,15 +33,20 @@ class Action(IntEnum):
     CANCEL = 1
     RETRY = 2
     DELETE = 3
+    PRIORITIZE = 4
 
 
 States = Mapping[int, frozenset[int]]
 """The states that each action applies to."""
 
-TASK_STATES: Final[States] = {
+LEVEL_8_TASK_STATES: Final[States] = {
     Action.CANCEL: frozenset(TaskState) - FINISHED,
     Action.RETRY: frozenset({DEAD, CANCELLED}),
     Action.DELETE: FINISHED,
+}
+TASK_STATES: Final[States] = {
+    **LEVEL_8_TASK_STATES,
+    Action.PRIORITIZE: frozenset(TaskState) - FINISHED,
 }
 WORKFLOW_STATES: Final[States] = {
     Action.CANCEL: GOES_ON,
@@ -62,8 +68,9 @@ _BLOCKS_KEY: Final = "blocking an ordered concurrency key"
 def check_states(action: int, states: Sequence[int], of: States) -> Rejected | None:
     """Refuse an unknown action or state, and states of which none fits the action."""
     if action not in of:
-        return invalid("action", "action must be one of CANCEL, RETRY, DELETE")
-    kind = TaskState if of is TASK_STATES else WorkflowState
+        names = ", ".join([Action(one).name for one in of])
+        return invalid("action", f"action must be one of {names}")
+    kind = WorkflowState if of is WORKFLOW_STATES else TaskState
     known = {int(one): one.name.lower() for one in kind}
     for state in states:
         if state not in known:
@@ -75,6 +82,13 @@ def check_states(action: int, states: Sequence[int], of: States) -> Rejected | N
     return invalid("states", f"{verb} applies only to these states: {allowed}")
 
 
+def check_new_priority(action: int, priority: int | None) -> Rejected | None:
+    """Refuse a priority that is missing, out of range, or of no use to the action."""
+    if (action == Action.PRIORITIZE) == (priority is None):
+        return invalid("priority", "PRIORITIZE requires a priority, and no other action takes one")
+    return check_priority(priority or 0)
+
+
 def wanted_states(action: int, states: Sequence[int], of: States) -> frozenset[int]:
     """Return the states of a filter that an action applies to."""
     return of[action].intersection(states) if states else of[action]
@@ -82,13 +96,18 @@ def wanted_states(action: int, states: Sequence[int], of: States) -> frozenset[i
 
 def is_covered(action: int, revision: int, run: Task | Workflow) -> bool:
     """Return whether an action that was counted at `revision` covers a task or workflow."""
-    return (run.serial if action == Action.CANCEL else run.mod_revision) <= revision
+    is_unfinished = action in {Action.CANCEL, Action.PRIORITIZE}
+    return (run.serial if is_unfinished else run.mod_revision) <= revision
 
 
-def task_exclusion(tables: TaskTables, action: int, task: Task, level: int) -> str:
+def task_exclusion(
+    tables: TaskTables, action: int, task: Task, level: int, priority: int | None
+) -> str:
     """Return why an action leaves a task alone although its state fits; "" if it does not."""
     if action == Action.CANCEL:
         return ""
+    if action == Action.PRIORITIZE:
+        return "already at that priority" if task.priority == priority else ""
     if task.flow is not None:
         can_retry = action == Action.RETRY and check_readmission(tables, task, level) is None
         return "" if can_retry else _IN_WORKFLOW

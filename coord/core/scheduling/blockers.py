@@ -214,6 +214,9 @@ def _held_by_change(one: Obstructed) -> Blocker:
 def _held_for_ever(one: Obstructed) -> Blocker:
     name, kind = one.limit.name[1], one.obstacle.kind
     much = f"{one.cost} {'slots' if kind == LIMIT else 'units of budget'}"
+    if one.key is not None and one.limit.budget is not None:
+        why = f"it needs {much}, but {_said(one)} has a budget of {one.limit.budget.amount}"
+        return Blocker(kind, name, "BUDGET", why, f"that budget is raised to at least {one.cost}")
     why = f"it needs {much} from limit {name!a}, which exceeds the limit's capacity"
     return Blocker(kind, name, kind.upper(), why, f"the limit is raised to at least {much}")
 
@@ -228,6 +231,8 @@ def _held_by_slots(one: Obstructed, holders: Sequence[str]) -> Blocker:
 def _held_by_budget(one: Obstructed) -> Blocker:
     name, opens_in_ms = one.limit.name[1], one.obstacle.opens_in_ms
     why = f"{_said(one)} has less than {one.cost} of its budget left"
+    if one.key is not None and one.limit.budget is not None:
+        why += f", out of {one.limit.budget.amount}"
     why += f" (running tasks have reserved {one.in_use})" if one.in_use else ""
     later = (
         ""

@@ -42,6 +42,7 @@ from coord.core.scheduling.limits.keys import begin_rekeying, look, pause_key, r
 from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import MAX_AMOUNT, MAX_COUNT, check_amounts
+from coord.core.scheduling.overrides import SET_KEY_BUDGET, check_overrides_kept, drop_overrides
 from coord.core.scheduling.state import (
     KEY_TIMER,
     WORKER,
@@ -171,9 +172,11 @@ def _apply_rate(tables: SchedulingTables, ctx: Context, name: Name, row: GivenRo
             _change_limit(ctx, tables, wanted)
 
 
-def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Done:
+def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Rejected | Done:
     name = wanted.name
     limit = tables.limits.edit(name)
+    if refused := check_overrides_kept(tables, limit, wanted):
+        return refused
     if limit.by or wanted.by:
         _set_keyed(ctx, tables, limit, wanted)
     else:
@@ -238,6 +241,7 @@ def _delete_limit(ctx: Context, tables: SchedulingTables, command: DeleteLimit) 
     if name not in tables.limits:
         return limit_not_found(command.name)
     limit = tables.limits.remove(name)
+    drop_overrides(tables, limit)
     if limit.by:
         begin_rekeying(ctx, tables, name, limit.by)
     ctx.announce(SchedulingEvent.LIMIT_FREED, name)
@@ -455,7 +459,7 @@ def _make_tables(bounds: Limits, parts: Mapping[str, Any]) -> SchedulingTables:
 SCHEDULING: Final = Domain(
     "scheduling",
     tables=_make_tables,
-    commands=(SET_LIMIT, DELETE_LIMIT, PAUSE_LIMIT, SET_WORKER, DRAIN_WORKER),
+    commands=(SET_LIMIT, DELETE_LIMIT, PAUSE_LIMIT, SET_KEY_BUDGET, SET_WORKER, DRAIN_WORKER),
     rebuild=_rebuild,
     sentences=SENTENCES,
     check=check,

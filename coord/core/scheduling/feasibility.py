@@ -94,6 +94,6 @@ def _check_limits(
     for name, cost in () if of is None else of.limits:
         limit = tables.limits.get(ctx.name(name))
         too_small = "" if limit is None else never_fits(limit, cost * count)
-        if too_small:
+        if too_small and ctx.name(name) not in tables.overridden:  # its key may have enough
             return infeasible(where, too_small, name, str(cost * count), 0)
     return None

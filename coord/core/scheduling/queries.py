@@ -10,9 +10,9 @@ from coord.core.base.paging import STEP_ROWS, Step
 from coord.core.base.refusal import Rejected, session_not_found
 from coord.core.base.request import Labels
 from coord.core.scheduling.errors import limit_has_no_keys, limit_not_found
-from coord.core.scheduling.limits import budgets, keys
+from coord.core.scheduling.limits import budgets, keys, limits
 from coord.core.scheduling.limits.breakers import Breaker
-from coord.core.scheduling.limits.limits import Limit, Moment, Obstacle
+from coord.core.scheduling.limits.limits import KeyName, Limit, Moment, Obstacle
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import WORKER_KIND, held_by
@@ -21,6 +21,8 @@ from coord.core.state import State
 CLOSED: Final = "closed"
 OPEN: Final = "open"
 HALF_OPEN: Final = "half_open"
+
+_KEYS_PER_STEP: Final = 250
 
 
 class LimitInfo(NamedTuple):
@@ -46,6 +48,9 @@ class KeyInfo(NamedTuple):
     breaker_state: str
     paused_ms: int
     opens_in_ms: int
+    budget: int | None = None
+    overridden: bool = False
+    blocked: bool = False
 
 
 class ResourceInfo(NamedTuple):
@@ -123,7 +128,17 @@ def key_info(state: State, limit: Limit, value: str, now_ms: int) -> KeyInfo:
         _breaker_state(own.breaker, at.now_ms),
         max(0, own.paused_until_ms - at.now_ms),
         _opens_in_ms(keys.obstacles_of(tables, limit, at, 1, name)),
+        None if own.budget is None else own.budget.amount,
+        name in tables.overrides,
+        _is_blocked(tables, name, at),
     )
+
+
+def _is_blocked(tables: SchedulingTables, name: KeyName, at: Moment) -> bool:
+    """Return whether a key holds back one of its ready tasks, or would hold back any task."""
+    own, in_use = keys.state_of(tables, name, at.now_ms)
+    waiting = tables.keys.get(name)
+    return not limits.room(own, at, in_use, 1 if waiting is None else max(waiting.gates, default=1))
 
 
 def _opens_in_ms(found: list[Obstacle]) -> int:
@@ -199,8 +214,19 @@ def key_step(state: State, limit: Limit, count: int, after: str | None) -> Step:
     """Up to `count` keys of a limit that are not as new, behind `after`; None: from the first."""
     tables: SchedulingTables = state.parts["scheduling"]
     low, high = (limit.name, limit.by, after or ""), (limit.name, limit.by + "\0", "")
-    names = tables.limit_keys.keys_between(low, high, inclusive=(after is None, False))
-    return _step([value for _, _, value in islice(names, count + 1)], count, after)
+    found: set[str] = set()
+    for table in (tables.limit_keys, tables.overrides):
+        names = table.keys_between(low, high, inclusive=(after is None, False))
+        found.update([value for _, _, value in islice(names, count + 1)])
+    return _step(sorted(found), count, after)
+
+
+def blocked_key_step(state: State, limit: Limit, after: str | None, now_ms: int) -> Step:
+    """Examine the next keys of a limit, and return those that are blocked."""
+    tables: SchedulingTables = state.parts["scheduling"]
+    step, at = key_step(state, limit, _KEYS_PER_STEP, after), moment(state, now_ms)
+    found = [one for one in step.found if _is_blocked(tables, (limit.name, limit.by, one), at)]
+    return Step(tuple(found), step.after, step.done)
 
 
 def _step(found: list[str], count: int, after: str | None) -> Step:

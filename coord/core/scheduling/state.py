@@ -18,9 +18,11 @@ from coord.core.scheduling.limits.limits import (
     Rekeying,
     decode_key,
     decode_limit,
+    decode_override,
     decode_rekeying,
     encode_key,
     encode_limit,
+    encode_override,
     encode_rekeying,
 )
 from coord.core.scheduling.needs import ORDERED, Needs
@@ -63,6 +65,8 @@ class SchedulingTables:
         "keys_in_use",
         "limit_keys",
         "limits",
+        "overridden",
+        "overrides",
         "rekeyings",
         "sessions",
         "turns",
@@ -84,6 +88,9 @@ class SchedulingTables:
         self.limit_keys: Table[KeyName, LimitKey] = Table(
             "limit_keys", encode_key, decode_key, place=190
         )
+        self.overrides: Table[KeyName, int] = Table(
+            "budget_overrides", encode_override, decode_override, place=195
+        )
         # Changes of limits with keys that go on in the next entries.
         self.rekeyings: Table[Name, Rekeying] = Table(
             "rekeyings", encode_rekeying, decode_rekeying, place=210
@@ -92,6 +99,7 @@ class SchedulingTables:
         # ---- derived
         self.keyed: dict[Name, None] = {}  # limits that have keys, or had them until now
         self.keys: dict[KeyName, Key] = {}  # those that ready tasks need
+        self.overridden: dict[Name, int] = {}  # the number of overrides of a limit; never 0
         self.keys_in_use: dict[Name, int] = {}  # how many keys of a limit running tasks have
         # What running tasks have of named limits, whether these exist or not; none is 0.
         self.in_use: dict[Name, int] = {}
@@ -106,6 +114,7 @@ class SchedulingTables:
             self.floors,
             self.turns,
             self.limit_keys,
+            self.overrides,
             self.rekeyings,
         ]
 
@@ -147,6 +156,7 @@ WORKER_BYTES: Final = 900
 ACCOUNT_BYTES: Final = 600
 FLOOR_BYTES: Final = 250
 KEY_BYTES: Final = 1_000  # of a limit: something is in use of it, or was spent
+_OVERRIDE_BYTES: Final = 500
 WAITING_KEY_BYTES: Final = 1_500  # ready tasks need it
 _LANE_BYTES: Final = 1_300
 _LINE_BYTES: Final = 800  # of an ordered key
@@ -160,6 +170,7 @@ def tables_size(tables: SchedulingTables) -> int:
         + len(tables.accounts) * ACCOUNT_BYTES
         + len(tables.floors) * FLOOR_BYTES
         + len(tables.limit_keys) * KEY_BYTES
+        + len(tables.overrides) * _OVERRIDE_BYTES
         + len(tables.keys) * WAITING_KEY_BYTES
     )
 

@@ -13,7 +13,7 @@ from coord.core.domain import Chore, Domain, Holding, Retention, Steps, ValueTab
 from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import tables_size
 from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
-from coord.core.tasks.commands import claim, limits, match, queues, reports, submit
+from coord.core.tasks.commands import claim, limits, match, priority, queues, reports, submit
 from coord.core.tasks.errors import EARLIER, SENTENCES
 from coord.core.tasks.invariants import check, check_step, mark
 from coord.core.tasks.lifecycle.admitting import Submitted
@@ -79,6 +79,7 @@ TASKS: Final = Domain(
         *reports.COMMANDS,
         *limits.COMMANDS,
         *queues.COMMANDS,
+        priority.SET_PRIORITY,
     ),
     rebuild=rebuild,
     sentences=SENTENCES,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from google.protobuf.message import Message
 
 from coord.core.base.access import Needs, Thing
-from coord.core.base.paging import page_limit
+from coord.core.base.paging import Step, page_limit
 from coord.core.explain.worker import explain_worker
 from coord.core.scheduling import queries
 from coord.core.scheduling.queries import key_step, limit_step, worker_step
@@ -80,8 +80,14 @@ class SchedulingService:
             return backend.show(pb.ListLimitKeysResponse(keys=[key_info(first)]))
         tables: SchedulingTables = state.parts["scheduling"]
         limit = tables.limits[name]
+
+        def step(count: int, after: str | None) -> Step:
+            if request.blocked:
+                return queries.blocked_key_step(backend.state, limit, after, now_ms)
+            return key_step(backend.state, limit, count, after)
+
         page = await page_of(
-            lambda count, behind: key_step(backend.state, limit, count, behind),
+            step,
             lambda key: key_info(queries.key_info(backend.state, limit, key, now_ms)),
             page_limit(state.limits, request.limit),
             request.after_key if request.HasField("after_key") else None,

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from coord.client import (
     Blocker,
+    LimitKey,
     NodeReason,
     NodeState,
     NotFoundError,
@@ -339,6 +340,10 @@ class _Walk:
             resume = Remedy("Resume limit", "limit/resume", {"name": name, "key": key})
             return replace(link, remedies=[resume])
         part = _OF_LIMITS.get(blocker.kind, "")
+        if part == "budget" and limit.by and task:
+            own = await self._client.limits.get_key(name, task.labels.get(limit.by, ""))
+            if own.overridden:  # raising the limit's amount would not help
+                return replace(link, remedies=[_raise_key_budget(name, own)])
         now = {
             "slots": limit.slots,
             "budget": limit.budget.amount if limit.budget else None,
@@ -464,3 +469,11 @@ def _on_hold() -> Link:
     question = "Make sure that the original cluster has stopped. Tasks then start again."
     resume = Remedy("Resume cluster", "cluster/resume", confirm=question)
     return Link("Cluster", "It is on hold after a restore.", remedies=[resume], root=True)
+
+
+def _raise_key_budget(name: str, key: LimitKey) -> Remedy:
+    now = key.budget or 0
+    hint = f"Now {now:,} for this key."
+    amount = Input("budget", "New budget", max(1, 2 * now), "number", hint, True)
+    fields = {"name": name, "key": key.key, "seen": fingerprint({"budget": now})}
+    return Remedy("Raise budget", "limit/key-budget", fields, [amount])

@@ -68,7 +68,7 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
 def test_a_limit_is_set(cli: Cli, options: list[str], part: str, value: object) -> None:
     assert cli("limit", "set", "openai", *options, "-o", "json").json["name"] == "openai"
     nothing = {**dict.fromkeys(("slots", "rate", "budget", "breaker")), "by": ""}
-    assert cli.client.calls[0] == ("limits.set", ("openai",), {**nothing, part: value})
+    assert cli.client.calls[1] == ("limits.set", ("openai",), {**nothing, part: value})
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_limits_by_key_are_set_and_shown(cli: Cli) -> None:
     by_user = replace(by_user, budget=Budget(9), breaker=Breaker(500, 10, 30, 100))
     cli.client.replies["limits.get"] = by_user
     shown = cli("limit", "set", "openai", "--slots", "1", "--by", "user").out
-    assert cli.client.calls[0][2]["by"] == "user"
+    assert cli.client.calls[1][2]["by"] == "user"
     for text in ("user, 3 in use", "by key", "state    ok"):  # though more than its slots run
         assert text in shown
     cli.client.replies["limits.get"] = replace(by_user, changing=True)
@@ -163,7 +163,10 @@ def test_keys_are_shown_and_paused(cli: Cli) -> None:
     ada, nobody = LimitKey("ada", 2, 7, "half_open", 0, 0), LimitKey("", 1, 0, "", 60_000, 60_000)
     cli.client.replies |= {"limits.keys": [ada, nobody], "limits.get_key": nobody}
     shown = cli("limit", "keys", "openai", "--limit", "2", "--after", "a").out
-    assert cli.client.calls[0][1:] == (("openai",), {"most": 2, "after": "a", "stale": None})
+    assert cli.client.calls[0][1:] == (
+        ("openai",),
+        {"most": 2, "after": "a", "blocked": False, "stale": None},
+    )
     for text in ("ada", "half open", "(without the label)", "paused for 1 min 0 s"):
         assert text in shown
     assert cli("limit", "keys", "openai", "-o", "json").json["keys"][0] == asdict(ada)

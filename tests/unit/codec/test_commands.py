@@ -109,6 +109,8 @@ def test_numbers_are_for_ever() -> None:
         "RAISE_LEVEL": 70,
         "SET_LIMIT": 80,
         "DELETE_LIMIT": 81,
+        "SET_KEY_BUDGET": 88,
+        "SET_TASK_PRIORITY": 89,
         "PAUSE_LIMIT": 82,
         "SET_WORKER": 83,
         "DRAIN_WORKER": 84,

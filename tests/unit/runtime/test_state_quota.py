@@ -36,6 +36,7 @@ APART = [Member("n1", "", "10.0.0.1:1"), Member("n2", "", "10.0.0.2:1")]
 TOGETHER = [Member(f"n{number}", "", f"127.0.0.1:{number}") for number in (1, 2, 3)]
 GROWTH = {
     CommandKind.SUBMIT_TASKS,
+    CommandKind.SET_KEY_BUDGET,
     CommandKind.PUT_TOPIC,
     CommandKind.PUBLISH,
     CommandKind.OPEN_MAILBOX,

@@ -8,6 +8,7 @@ node has the same ones open."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
@@ -38,6 +39,9 @@ knows what is in use of a key."""
 DEPTH_LABEL: Final = "coord/depth/"
 """Followed by the name of a limit: see `coord.core.tasks.lifecycle.inheriting`."""
 
+OVERRIDES_LEVEL: Final = 9
+
+_RECHECK_MS: Final = 60_000  # a key is not notified when its waiting tasks are cancelled
 _NEVER: Final = 1 << 62
 _AS_NEW: Final = Moment(_NEVER, 0)  # nothing is owed by then, and nothing was spent
 _FORGOTTEN_AT_ONCE_MS: Final = 1_000  # keys that have nothing to say go together
@@ -93,11 +97,11 @@ def _gate(tables: SchedulingTables, name: KeyName, cost: int) -> Gate:
 
 def room_of(tables: SchedulingTables, name: KeyName, cost: int) -> int:
     """Return how many tasks of this cost a key lets through, as of the time when it was last
-    brought up to date. A new one is open: a cost that is too high is too high for all keys."""
+    brought up to date. A key without a row is open: see `_is_too_small`."""
     key = tables.limit_keys.get(name)
     if key is not None:
         return limits.room(key.limit, Moment(key.seen_ms, 0), key.in_use, cost)
-    return max(1, limits.room(_wanted(tables, name[0]), _AS_NEW, 0, cost))
+    return max(1, limits.room(_wanted_for(tables, name), _AS_NEW, 0, cost))
 
 
 def obstacles_of(
@@ -117,6 +121,8 @@ def obstacles_of(
     if is_sorting(tables, limit):
         return [Obstacle(REKEYING, None)]
     found = limits.obstacles(limit, at, 0, cost)
+    if found and limit.name in tables.overridden and limit.name not in tables.rekeyings:
+        found = [one for one in found if one.kind != "budget"]  # each key decides
     if name is not None:
         own, in_use = state_of(tables, name, at.now_ms)
         kinds = [one.kind for one in found]
@@ -133,7 +139,7 @@ def is_sorting(tables: SchedulingTables, limit: Limit) -> bool:
 
 def state_of(tables: SchedulingTables, name: KeyName, now_ms: int) -> tuple[Limit, int]:
     """What one key has of its own, for reading only, and what is in use of it."""
-    key, wanted = tables.limit_keys.get(name), _wanted(tables, name[0])
+    key, wanted = tables.limit_keys.get(name), _wanted_for(tables, name)
     if key is not None and key.version == wanted.version:
         return key.limit, key.in_use
     limit = Limit(name[0]) if key is None else limit_with(name[0], parts_row(key.limit))
@@ -144,6 +150,30 @@ def state_of(tables: SchedulingTables, name: KeyName, now_ms: int) -> tuple[Limi
 def _wanted(tables: SchedulingTables, name: Name) -> Limit:
     """What the keys of a limit begin with. One that was deleted lets everything through."""
     return tables.limits.get(name) or Limit(name)
+
+
+def _wanted_for(tables: SchedulingTables, name: KeyName) -> Limit:
+    """Return the settings of one key: those of its limit, with its override."""
+    limit, amount = _wanted(tables, name[0]), tables.overrides.get(name)
+    if amount is None or limit.budget is None:
+        return limit
+    return replace(limit, budget=budgets.LimitBudget(amount, limit.budget.period_ms))
+
+
+def is_beyond(tables: SchedulingTables, limit: Limit, name: KeyName | None, cost: int) -> bool:
+    """Return whether a cost exceeds both a limit and the override of a key. A lower override
+    makes a tenant's handlers wait, and does not fail them."""
+    amount = None if name is None else tables.overrides.get(name)
+    return bool(limits.never_fits(limit, cost)) and cost > (amount or 0)
+
+
+def _is_too_small(ctx: Context, tables: SchedulingTables, waiting: Key) -> bool:
+    """Return whether a ready task costs more than its key's whole budget. Such a key needs a row:
+    only a row closes the same gates on a restored node while the limit is being changed."""
+    budget = _wanted_for(tables, waiting.name).budget
+    if budget is None or ctx.level < OVERRIDES_LEVEL:
+        return False
+    return max(waiting.gates, default=0) > budget.amount
 
 
 # ---- what happens to keys
@@ -192,6 +222,13 @@ def pause_key(ctx: Context, tables: SchedulingTables, name: KeyName, for_ms: int
     ctx.announce(SchedulingEvent.KEY_FREED, subject_of(name))
 
 
+def apply_override(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
+    """Update a key whose override has changed. Its spending stays counted."""
+    limits.adopt(_open(ctx, tables, name).limit, _wanted_for(tables, name), ctx.now_ms)
+    look(ctx, tables, name)
+    ctx.announce(SchedulingEvent.KEY_FREED, subject_of(name))
+
+
 def hold(tables: SchedulingTables, key: LimitKey, cost: int) -> None:
     """Count what running tasks have of a key."""
     before, key.in_use = key.in_use, key.in_use + cost
@@ -212,7 +249,7 @@ def subject_of(name: KeyName) -> Name:
 
 def _open(ctx: Context, tables: SchedulingTables, name: KeyName) -> LimitKey:
     """The record of a key for edit, with the numbers that the limit has now."""
-    wanted = _wanted(tables, name[0])
+    wanted = _wanted_for(tables, name)
     if name in tables.limit_keys:
         key = tables.limit_keys.edit(name)
         if key.version == wanted.version:
@@ -254,7 +291,7 @@ def _end_rekeying(ctx: Context, tables: SchedulingTables, rest: Rekeying) -> Non
 def refresh(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
     """Bring a key up to date that may not know of a change of its limit."""
     waiting = tables.keys.get(name)
-    if name in tables.limit_keys:
+    if name in tables.limit_keys or (waiting is not None and _is_too_small(ctx, tables, waiting)):
         _open(ctx, tables, name)
         look(ctx, tables, name)
     elif waiting is not None:
@@ -298,6 +335,8 @@ def look(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
     if budget is not None:
         budgets.turn_over(budget, ctx.wall_ms)
     look_ms = _quiet_at_ms(ctx, key, waited_for=waiting is not None)
+    if look_ms <= ctx.now_ms and waiting is not None and _is_too_small(ctx, tables, waiting):
+        look_ms = ctx.now_ms + _RECHECK_MS
     if look_ms <= ctx.now_ms:
         _forget(ctx, tables, key)
     else:
@@ -314,10 +353,12 @@ def look_for(ctx: Context, tables: SchedulingTables, gates: tuple[Gate, ...]) ->
     """Bring the keys up to date that hold a task which has just become ready, and have their timers
     know of it."""
     for gate in gates:
-        if not gate.room:
-            key = tables.limit_keys.get(gate.key.name)
-            if key is not None and (key.seen_ms < ctx.now_ms or not gate.lanes):
-                look(ctx, tables, key.name)
+        key = tables.limit_keys.get(gate.key.name)
+        if key is None:
+            if _is_too_small(ctx, tables, gate.key):
+                refresh(ctx, tables, gate.key.name)
+        elif not gate.room and (key.seen_ms < ctx.now_ms or not gate.lanes):
+            look(ctx, tables, key.name)
 
 
 def _tell(ctx: Context, tables: SchedulingTables, waiting: Key) -> None:
@@ -394,6 +435,8 @@ def rebuild_keys(ctx: Context, tables: SchedulingTables) -> None:
             tables.keyed[name] = None
     for name in tables.rekeyings:
         tables.keyed[name] = None
+    for name, _, _ in tables.overrides:
+        tables.overridden[name] = tables.overridden.get(name, 0) + 1
     for key in tables.limit_keys.values():
         look_ms, key.look_ms = key.look_ms, 0
         _arm(ctx, key, look_ms)

@@ -6,7 +6,7 @@ it. The task says how much it takes, which is its *cost* of that limit.
 A limit *by* a task label gives each value of that label a limit of its own, called a *key*. The
 limit's own record says what new keys begin with. A key has a row only while it differs from a new
 one: something is in use, its rate has not recovered, its budget was spent in this period, its
-breaker counts something, or it is paused."""
+breaker counts something, it is paused, or a ready task costs more than its whole budget."""
 
 from __future__ import annotations
 
@@ -240,6 +240,16 @@ def decode_key(row: GivenRow) -> tuple[KeyName, LimitKey]:
     limit = limit_with(name_in_row(at), parts)
     name = (limit.name, label, value)
     return name, LimitKey(name, limit, version, seen_ms, look_ms)
+
+
+def encode_override(name: KeyName, amount: int) -> Row:
+    """Return the row of a key's own budget."""
+    return (name_row(name[0]), name[1], name[2], amount)
+
+
+def decode_override(row: GivenRow) -> tuple[KeyName, int]:
+    """Return the key and the amount in a row."""
+    return (name_in_row(row[0]), row[1], row[2]), row[3]
 
 
 def encode_rekeying(_: Name, rest: Rekeying) -> Row:

@@ -6,7 +6,7 @@ from collections import Counter
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import Name
-from coord.core.scheduling.limits.keys import room_of
+from coord.core.scheduling.limits.keys import room_of, state_of
 from coord.core.scheduling.limits.limits import KeyName, LimitKey
 from coord.core.scheduling.state import KEY_TIMER, SchedulingTables
 from coord.core.state import State
@@ -18,6 +18,16 @@ def check_reservations(state: State) -> None:
     tables = state.task_tables.scheduling
     _check_use(state, tables)
     _check_keys(state, tables)
+    _check_overrides(tables)
+
+
+def _check_overrides(tables: SchedulingTables) -> None:
+    counted = Counter([name[0] for name in tables.overrides])
+    invariant(counted == tables.overridden, "number of overrides", (counted, tables.overridden))
+    for name, amount in tables.overrides.items():
+        limit, budget = tables.limits.get(name[0]), state_of(tables, name, 0)[0].budget
+        invariant(limit is not None and limit.by == name[1], "an override has its limit", name)
+        invariant(budget is not None and budget.amount == amount, "an override applies", name)
 
 
 def _check_keys(state: State, tables: SchedulingTables) -> None:

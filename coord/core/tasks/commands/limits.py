@@ -28,7 +28,7 @@ from coord.core.scheduling.admission import Ending
 from coord.core.scheduling.errors import limit_not_found
 from coord.core.scheduling.limits import limits
 from coord.core.scheduling.limits.breakers import Result
-from coord.core.scheduling.limits.keys import obstacles_of, subject_of
+from coord.core.scheduling.limits.keys import is_beyond, obstacles_of, subject_of
 from coord.core.scheduling.limits.limits import Limit, Moment
 from coord.core.scheduling.needs import MAX_AMOUNT, check_amounts
 from coord.core.scheduling.queries import moment
@@ -106,11 +106,11 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
     limit = tables.scheduling.limits.get(name)
     if limit is None:
         return limit_not_found(command.name)
-    if limits.never_fits(limit, cost):
+    key = key_for(tables.scheduling, name, task)
+    if is_beyond(tables.scheduling, limit, key, cost):
         return beyond_limit(command.name, cost)
     if len(uses) >= ctx.limits.max_limit_uses:
         return limit_exceeded("limits_taken_by_one_task", ctx.limits.max_limit_uses)
-    key = key_for(tables.scheduling, name, task)
     at = Moment(ctx.now_ms, ctx.wall_ms)
     if obstacles_of(tables.scheduling, limit, at, cost, key):
         return LimitTaken(False, ctx.revision)
@@ -161,11 +161,11 @@ def opens_in_ms(
     task, limit = state.tasks.get(serial_of(command.task_id)), tables.limits.get(name)
     if task is None or task.token != command.fencing_token or _has_it(task, command):
         return 0
-    if limit is None or limits.never_fits(limit, command.cost):
+    key = key_for(tables, name, task)
+    if limit is None or is_beyond(tables, limit, key, command.cost):
         return 0
     if under_way and limits.keeps_account(limit):
         return None
-    key = key_for(tables, name, task)
     found = obstacles_of(tables, limit, moment(state, now_ms), command.cost, key, under_way)
     waits = [one.opens_in_ms for one in found]
     known = [one for one in waits if one is not None]

@@ -4,8 +4,8 @@ A rank is one integer; the smallest is next. From the highest bits down it holds
 before fairness (the priority, unless the queue has ageing), the form of the order, the value that
 the policy gives the task, and the serial.
 
-It depends on nothing but the task and the order of its queue, and does not change while the task is
-ready. A queue that ranks for several speeds has a further view of its backlog for each of them, and
+It depends on nothing but the task and the order of its queue, and does not change as the task
+waits. A queue that ranks for several speeds has a further view of its backlog for each of them, and
 every ready task is in all views."""
 
 from __future__ import annotations
@@ -156,9 +156,21 @@ def change_needs(queue: Queue, task: Task, needs: Needs | None, gates: tuple[Gat
 
 
 def move(queue: Queue, task: Task, before: Order, after: Order, gates: tuple[Gate, ...]) -> None:
-    """Give a ready task its new ranks. The task is added before it is removed, so that its tenant
-    keeps its account."""
-    old, new = _ranks_under(before, task), _ranks_under(after, task)
+    """Give a ready task its ranks under a new order."""
+    _rerank(queue, task, _ranks_under(before, task), _ranks_under(after, task), gates)
+
+
+def change_priority(queue: Queue, task: Task, priority: int, gates: tuple[Gate, ...]) -> None:
+    """Change the priority of a ready task."""
+    old = ranks_of(queue, task)
+    task.priority = priority
+    _rerank(queue, task, old, ranks_of(queue, task), gates)
+
+
+def _rerank(
+    queue: Queue, task: Task, old: list[int], new: list[int], gates: tuple[Gate, ...]
+) -> None:
+    """The task is added before it is removed, so that its tenant keeps its account."""
     queue.ready_uneven += (new[0] != task.serial) - (old[0] != task.serial)
     views = (queue.ready, *queue.ready.views)
     for at, rank in enumerate(new):

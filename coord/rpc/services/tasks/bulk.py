@@ -23,10 +23,12 @@ from coord.core.bulk.rules import (
     BULK_LEVEL,
     TASK_STATES,
     WORKFLOW_STATES,
+    check_new_priority,
     check_states,
     wanted_states,
 )
 from coord.core.state import State
+from coord.core.tasks.commands.priority import PRIORITY_LEVEL
 from coord.core.tasks.errors import queue_not_found
 from coord.pb import bulk_pb2 as pb
 from coord.rpc.call import Call, Method, read_method
@@ -73,6 +75,8 @@ class BulkService:
         state = await backend.read(call, answer_bytes=_MAX_RESPONSE_BYTES)
         if state.level < BULK_LEVEL:
             raise errors.level_too_low("a bulk action", state.level, BULK_LEVEL)
+        if search.priority is not None and state.level < PRIORITY_LEVEL:
+            raise errors.level_too_low("a change of priority", state.level, PRIORITY_LEVEL)
         checked(check_range("revision", request.revision, 0, state.revision))
         queue = request.tasks.queue
         if queue and not request.after and (call.namespace, queue) not in state.queues:
@@ -124,8 +128,10 @@ def _search_in(request: pb.BulkFindRequest, namespace: str) -> Search:
         if count > most:
             checked(too_large(field, count, most, "items"))
     of, labels = TASK_STATES if is_tasks else WORKFLOW_STATES, dict(tasks.labels)
+    priority = request.priority if request.HasField("priority") else None
     checked(
         check_states(request.action, states, of)
+        or check_new_priority(request.action, priority)
         or check_range("limit", request.limit, 0, LIMITS.max_batch_items)
         or check_utf8_size("error", request.error, LIMITS.max_note_bytes)
         or validate_name("queue", tasks.queue, empty_allowed=True)
@@ -147,4 +153,5 @@ def _search_in(request: pb.BulkFindRequest, namespace: str) -> Search:
         labels=labels_of(labels),
         attributes=attributes_wanted(workflows),
         ranges=ranges_wanted(workflows),
+        priority=priority,
     )

@@ -16,13 +16,13 @@ section = Section()
 STEP_RUNS: Final = 5_000
 """A request ends after it has changed this many runs, and the browser sends the next one."""
 
-_PAST: Final = {"retry": "Retried", "cancel": "Cancelled"}
+_PAST: Final = {"retry": "Retried", "cancel": "Cancelled", "prioritize": "Changed"}
 
 
 @section.page("bulk", nav="runs", refresh_ms=0)
 async def count(visit: Visit) -> dict[str, object]:
     action, where = _action(visit), run_filter(visit, visit.now_ms)
-    plan = await visit.client.bulk.count(action, _conditions(where))
+    plan = await visit.client.bulk.count(action, _conditions(where), priority=_priority(visit))
     return {
         "title": f"{action.capitalize()} {where.kind}",
         "where": where,
@@ -32,13 +32,22 @@ async def count(visit: Visit) -> dict[str, object]:
     }
 
 
+@section.action("bulk/priority")
+async def choose_priority(visit: Visit) -> Done:
+    """The count depends on the new priority, so the operator enters that first."""
+    visit.required("priority")
+    fields = run_filter(visit, visit.now_ms).fields
+    url = visit.url("bulk", action="prioritize", kind="tasks", priority=_priority(visit), **fields)
+    return Done("Review the matching tasks.", url)
+
+
 @section.action("bulk/run")
 async def run(visit: Visit) -> Done:
     counted_at_ms, revision, total = (
         _required(visit, name) for name in ("counted_at", "revision", "count")
     )
     where, earlier = run_filter(visit, counted_at_ms), visit.number("changed") or 0
-    plan = BulkPlan(_action(visit), _conditions(where), revision, total)
+    plan = BulkPlan(_action(visit), _conditions(where), revision, total, priority=_priority(visit))
     progress = BulkProgress(total)
     async with aclosing(visit.client.bulk.run_batches(plan, reason=visit.text("reason"))) as steps:
         async for progress in steps:
@@ -59,8 +68,12 @@ async def run(visit: Visit) -> Done:
 
 def _action(visit: Visit) -> BulkAction:
     if visit.text("action") not in _PAST:
-        raise BadInput("The action must be “retry” or “cancel”.")
+        raise BadInput("The action must be “retry”, “cancel” or “prioritize”.")
     return BulkAction(visit.text("action"))
+
+
+def _priority(visit: Visit) -> int | None:
+    return visit.number("priority", low=-(2**31), high=2**31 - 1)
 
 
 def _required(visit: Visit, name: str) -> int:
@@ -82,4 +95,5 @@ def _fields(where: RunFilter, plan: BulkPlan, counted_at_ms: int) -> dict[str, o
         "counted_at": counted_at_ms,
         "revision": plan.revision,
         "count": plan.count,
+        "priority": plan.priority,
     }

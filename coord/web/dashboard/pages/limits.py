@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from decimal import Decimal
+from functools import partial
 from typing import Final
 
 from coord.client import Breaker, Budget, LimitInfo, Rate
@@ -15,6 +16,7 @@ from coord.web.dashboard.visit import BadInput, Done, Visit
 section = Section()
 
 _KEYS: Final = 50
+_NAMED: Final = 10  # blocked keys that the summary names
 _PERCENT: Final = re.compile(r"\d{1,3}(\.\d)?", re.ASCII)
 
 
@@ -22,14 +24,26 @@ _PERCENT: Final = re.compile(r"\d{1,3}(\.\d)?", re.ASCII)
 async def limits(visit: Visit) -> dict[str, object]:
     found, denied = await readable(visit, visit.client.limits.list(), visit.client.limits.get)
     shown, context = paged(visit, "limits", found, lambda one: one.name)
-    return context | {"denied": denied, "limits": shown}
+    budgets = [one.name for one in shown if one.by and one.budget]
+    keys = partial(visit.client.limits.keys, most=1, blocked=True)
+    blocked = {name for name in budgets if await optional(keys(name))}
+    return context | {"denied": denied, "limits": shown, "blocked": blocked}
 
 
 @section.page("limit", title="Limit", nav="limits", refresh_ms=5_000)
 async def limit(visit: Visit) -> dict[str, object]:
     name, after = visit.required("name"), visit.text("after") or None
     info = await visit.client.limits.get(name)
-    keys = await visit.client.limits.keys(name, most=_KEYS + 1, after=after) if info.by else []
+    search, show = visit.text("search"), "blocked" if visit.text("show") == "blocked" else None
+    read = partial(visit.client.limits.keys, name, most=_KEYS + 1)
+    blocked = await read(blocked=True) if info.by else []
+    if not info.by or (show and not after):
+        keys = blocked
+    elif search:
+        keys = [await visit.client.limits.get_key(name, search)]
+    else:
+        keys = await read(after=after, blocked=bool(show))
+    url = partial(visit.url, "limit", name=name, show=show)
     more = len(keys) > _KEYS
     return {
         "title": name,
@@ -37,9 +51,24 @@ async def limit(visit: Visit) -> dict[str, object]:
         "form": _form(info),
         "seen": fingerprint(_form(info)),
         "keys": keys[:_KEYS],
-        "next_url": visit.url("limit", name=name, after=keys[_KEYS - 1].key) if more else "",
-        "first_url": visit.url("limit", name=name) if after else "",
+        "next_url": url(after=keys[_KEYS - 1].key) if more else "",
+        "first_url": url() if after else "",
+        "search": search,
+        "only_blocked": bool(show),
+        "blocked": blocked[:_NAMED],
+        "blocked_count": f"{_KEYS}+" if len(blocked) > _KEYS else len(blocked),
+        "more_blocked": len(blocked) > _NAMED,
     }
+
+
+@section.action("limit/key-budget")
+async def set_key_budget(visit: Visit) -> str:
+    name, key, amount = visit.required("name"), visit.text("key"), visit.number("budget")
+    if visit.text("seen"):  # a stale "Raise budget" must not lower it
+        require_seen(visit, {"budget": (await visit.client.limits.get_key(name, key)).budget})
+    await visit.client.limits.set_key_budget(name, key, amount)
+    budget = "the default budget" if amount is None else f"a budget of {amount:,}"
+    return f"Key “{key}” of limit {name} now has {budget}."
 
 
 @section.action("limit/pause")

@@ -257,6 +257,14 @@ async def cancel(visit: Visit) -> str:
     return f"Task {task_id} is {state}."
 
 
+@section.action("task/priority")
+async def set_priority(visit: Visit) -> str:
+    visit.required("priority")
+    priority = visit.number("priority", low=-(2**31), high=2**31 - 1) or 0
+    await visit.client.tasks.set_priority(task_id := visit.required("id"), priority)
+    return f"Task {task_id} has priority {priority}."
+
+
 @section.action("task/signal")
 async def signal(visit: Visit) -> str:
     name, data = visit.required("name"), visit.json("value") or b"null"

@@ -1,0 +1,80 @@
+"""`coord task priority` and `coord task bulk priority`."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, Any
+
+import typer
+
+from coord.cli.remote import Remote, remote
+from coord.cli.tasks import bulk_actions as bulk
+from coord.client import BulkAction, TaskState
+from coord.terminal.help import PlainCommand
+
+Priority = Annotated[
+    int,
+    typer.Argument(
+        metavar="N",
+        min=-(2**31),
+        max=2**31 - 1,
+        help="New priority, which may be negative. Higher values run first.",
+    ),
+]
+
+
+class SignedCommand(PlainCommand):
+    """A command that takes `-5` as an argument, and still rejects unknown options."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Hide the sign from the option parser behind a space, which `int` ignores."""
+        params = self.get_params(ctx)
+        valued = {name for one in params if not getattr(one, "is_flag", True) for name in one.opts}
+        hidden = [
+            f" {arg}" if re.fullmatch(r"-\d+", arg) and previous not in valued else arg
+            for previous, arg in zip(["", *args], args, strict=False)
+        ]
+        return super().parse_args(ctx, hidden)
+
+
+async def set_priority(
+    cli: Remote,
+    task_id: Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")],
+    priority: Priority,
+) -> None:
+    """Change the priority of an unfinished task.
+
+    To change many tasks, use `coord task bulk priority`."""
+    async with cli.client() as client:
+        state = await client.tasks.set_priority(task_id, priority)
+    if cli.out.is_json:
+        cli.out.json({"task_id": task_id, "priority": priority, "state": str(state)})
+    else:
+        later = "" if state is TaskState.READY else ", which applies when it is next ready"
+        cli.out.line(f"{task_id} has priority {priority}{later}")
+
+
+@remote(bulk.task_app, "priority", SignedCommand)
+async def set_priorities(
+    cli: Remote,
+    priority: Priority,
+    queue: bulk.Queue = None,
+    everywhere: bulk.AllQueues = False,
+    state: bulk.States = None,
+    kind: bulk.Type = None,
+    label: bulk.Labels = None,
+    error: bulk.Error = None,
+    since: bulk.Since = None,
+    until: bulk.Until = None,
+    revision: bulk.Revision = None,
+    dry_run: bulk.DryRun = False,
+    yes: bulk.Yes = False,
+) -> None:
+    """Change the priority of the unfinished tasks that match.
+
+    The command counts the matches and asks for confirmation."""
+    where = bulk.task_filter(queue, everywhere, state, kind, label, error, since, until)
+    action = BulkAction.PRIORITIZE
+    await bulk.execute(
+        cli, action, where, revision or 0, "", dry_run=dry_run, yes=yes, priority=priority
+    )

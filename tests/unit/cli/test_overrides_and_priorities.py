@@ -1,0 +1,66 @@
+"""The commands that change one key's budget or a task's priority."""
+
+import pytest
+
+from coord.client import Budget, BulkAction, BulkPlan, LimitInfo, LimitKey, TaskFilter, TaskState
+from tests.support.cli import Cli
+
+
+@pytest.fixture
+def cli(monkeypatch, capsys):
+    cli, key = Cli(monkeypatch, capsys), LimitKey("a", 0, 3, "", 0, 0, 0, True, True)
+    cli.client.replies |= {
+        "limits.set_key_budget": None,
+        "limits.get_key": key,
+        "limits.keys": [key],
+        "tasks.set_priority": TaskState.READY,
+        "bulk.count": BulkPlan(BulkAction.PRIORITIZE, TaskFilter(), 1, 2, priority=-15),
+    }
+    return cli
+
+
+@pytest.mark.parametrize(
+    ("line", "arguments", "options", "shown"),
+    [
+        ("limit set usd --key a --budget 0", ("usd", "a", 0), {}, "0 (override)"),
+        ("limit unset usd --key a", ("usd", "a", None), {}, "budget"),
+        ("limit keys usd --blocked", ("usd",), {"blocked": True}, "blocked"),
+        ("task priority t1 -15", ("t1", -15), {}, "t1 has priority -15"),
+        (
+            "task bulk priority --dry-run -15 -q -1",
+            ("prioritize", TaskFilter(queue="-1", states=[])),
+            {"priority": -15},
+            "2 tasks to set to priority -15",
+        ),
+    ],
+)
+def test_a_command_reaches_the_client(cli, line, arguments, options, shown):
+    assert shown in cli(*line.split()).out
+    assert cli.client.calls[0][1] == arguments
+    assert cli.client.calls[0][2].items() >= options.items()
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "limit set usd --key a",
+        "limit set usd --key a --budget 1 --per 1d",
+        "limit set usd --budget 0",
+        "task priority t1 high",
+        "task priority t1 -2147483649",
+        "task bulk priority 1",
+    ],
+)
+def test_bad_input_changes_nothing(cli, line):
+    assert cli(*line.split()).code == 2
+    assert not cli.client.calls
+
+
+def test_setting_a_limit_again_reports_what_is_lost(cli):
+    limits = iter(
+        [LimitInfo("usd", None, 0, None, Budget(5), 0, None, "", 0, 0, by) for by in ("user", "")]
+    )
+    cli.client.replies |= {"limits.set": None, "limits.get": lambda name: next(limits)}
+    warnings = cli("limit", "set", "usd", "--budget", "5").err
+    assert "--by was not repeated" in warnings
+    assert "spending starts again" in warnings
