@@ -107,9 +107,7 @@ async def test_a_workflow_node_overtakes_other_tasks():
     async with checked_cluster() as cluster:
         client = cluster.client
         others = await submit(client)
-        await client.workflows.start(
-            {"name": "w", "nodes": {"n": {"task": {"type": "node", "queue": "q"}}}}
-        )
+        await client.workflows.start({"name": "w", "nodes": {"n": {"type": "node", "queue": "q"}}})
         plan = await client.bulk.count("prioritize", TaskFilter(type="node"), priority=1)
         await client.bulk.run(plan)
         assert await drain(client) == [plan.sample[0], *others]
