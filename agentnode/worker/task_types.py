@@ -119,13 +119,14 @@ class TypeDeclarer:
         self, whole: pb.DeclareTaskTypesRequest, name: str, rate: Rate, *, is_new: bool
     ) -> None:
         """Create a function's rate limit. Only a new build changes an existing one, so a restart
-        keeps an operator's setting. All versions share the limit, so a canary leaves it alone."""
+        keeps an operator's setting. The cluster applies a version's rate while it is current."""
         client = self._client
         try:
             with contextlib.suppress(NotFoundError):
-                if is_same_rate((await client.limits.get(name)).rate, rate):
+                is_same = is_same_rate((await client.limits.get(name)).rate, rate)
+                if is_same and not (is_new and whole.version):
                     return
-                if not is_new or await self._other_version_has_share(whole):
+                if not is_new:
                     log.warning("limit keeps a rate that differs from the decorator's", limit=name)
                     return
             async with limits_defined(client, Prerequisites(rates={name: rate})):
@@ -136,12 +137,6 @@ class TypeDeclarer:
             log.warning(
                 "could not set a task's rate: use `coord limit set`", limit=name, error=str(error)
             )
-
-    async def _other_version_has_share(self, whole: pb.DeclareTaskTypesRequest) -> bool:
-        return any(
-            one.share and one.version != whole.version and whole.queue in one.queues
-            for one in await self._client.deployments.list()
-        )
 
 
 def _drop_refused(request: pb.DeclareTaskTypesRequest, error: CoordError) -> bool:

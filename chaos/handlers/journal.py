@@ -26,8 +26,10 @@ class JournalContext(Protocol):
     """What the handler needs of its context."""
 
     task_id: str
-    attempt: int
     fencing_token: int
+
+    @property
+    def attempt(self) -> int: ...
 
     @property
     def step(self) -> Callable[..., Any]: ...

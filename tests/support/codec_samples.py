@@ -117,7 +117,7 @@ from coord.pb import (
 )
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb.workflow_pb2 import StartWorkflowRequest
-from tests.support.schedule_samples import OTHER_SCHEDULE_FIELDS, SCHEDULE_SAMPLES
+from tests.support.schedule_samples import DECLARER_FIELDS, OTHER_SCHEDULE_FIELDS, SCHEDULE_SAMPLES
 from tests.support.workflow_samples import (
     CLEANUP_SAMPLE,
     KEYS_SAMPLE,
@@ -1379,6 +1379,7 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
+    first += DECLARER_FIELDS
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

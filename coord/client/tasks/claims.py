@@ -281,6 +281,7 @@ def claimed_task(
         task.submitted_unix_ms,
         task.max_lost_leases,
         cluster_id,
+        task.feeds_cache,
     )
 
 

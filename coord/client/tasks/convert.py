@@ -156,6 +156,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         since_unix_ms=info.since_unix_ms,
         trace_id=info.trace_id,
         cached_from=info.cached_from,
+        not_cached=info.not_cached,
         parked=info.parked,
     )
 

@@ -30,6 +30,7 @@ from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
 from coord.core.state import State
 from coord.core.tasks.attempts.retrying import lost_leases_allowed
+from coord.core.tasks.cache.sharing import SHARING_LEVEL, dependents
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
 from coord.core.tasks.commands.priority import PRIORITY_LEVEL, SetTaskPriority
@@ -281,6 +282,8 @@ class ClaimResponse:
             claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
             claimed.submitted_unix_ms = task.submitted_wall_ms
             show_trace(state, task, claimed)
+            if (task.cache_key or task.kept or task.flow) and state.level >= SHARING_LEVEL:
+                claimed.feeds_cache = bool(dependents(state.task_tables, task))
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):

@@ -35,6 +35,7 @@ from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progr
 from coord.core.tasks.attempts.reservations import waive_estimates
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
 from coord.core.tasks.cache.entries import keep_result
+from coord.core.tasks.cache.sharing import Unshared, unshare
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import HOLDS, ITEM_US, validate_lease
 from coord.core.tasks.errors import not_in_workflow, task_finished
@@ -227,6 +228,7 @@ def _commit(
         refused = tables.mail.hooks.check_commit(ctx, commit)
         if refused is None:
             tables.mail.hooks.commit(ctx, commit)
+            unshare(ctx, tables, task, Unshared.MESSAGES)
             for copy in hedged_callers(tables, task):
                 win_hedge(ctx, tables, copy)
     if refused is None and task.flow is not None:

@@ -53,6 +53,7 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
         waits_for=info.waits_for,
         trace_id=info.trace_id,
         cached_from=info.cached_from,
+        not_cached=info.not_cached,
         parked=info.parked,
     )
     show_gang(serial_of(info.task_id), info.spec.needs, shown)
