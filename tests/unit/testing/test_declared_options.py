@@ -155,6 +155,20 @@ async def test_the_request_wins_and_a_payload_form_opts_out(cluster):
     assert (spec.fairness_key, spec.priority) == ("", 0)
 
 
+async def test_each_task_of_a_batch_keeps_its_own_options_and_payload(cluster):
+    given = [("a", 0), ("b", 0), ("c", 9), ("d", 0)]
+    specs = [TaskSpec("q", encoded(user), priority, user, "greet") for user, priority in given]
+    tasks = await cluster.client.tasks.submit_many(specs)
+    for (user, priority), task in zip(given, tasks, strict=True):
+        assert await greet.handle(task.task_id).result() == user
+        spec = await stored(cluster, task)
+        assert (spec.fairness_key, spec.idempotency_key, spec.priority) == (
+            user,
+            user,
+            priority or 4,
+        )
+
+
 async def test_declared_labels_take_precedence_over_inherited_ones(cluster):
     tasks = cluster.client.tasks
     await tasks.submit("other", b"", labels={"tenant": "old", "run": "7"}, fairness_key="old")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
-from typing import Any, Final
+from dataclasses import fields, replace
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.bounds import invalid, validate_name
@@ -18,7 +19,13 @@ from coord.core.scheduling.needs import Demands, Needs, check_needs, with_demand
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.computed import CONCURRENCY, DELAY, LABEL, with_values
 from coord.core.tasks.declared.arguments import parse_payload, read_payload
-from coord.core.tasks.declared.records import ArgumentOption, PayloadReading, TaskType, scalars_of
+from coord.core.tasks.declared.records import (
+    UNDECLARABLE,
+    ArgumentOption,
+    PayloadReading,
+    TaskType,
+    scalars_of,
+)
 from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
@@ -27,6 +34,17 @@ from coord.pointers import is_pointer
 _MERGE_US: Final = 80
 _OPTION_US: Final = 10
 _JSON_BYTES_A_US: Final = 30
+_options_of: Final = attrgetter(
+    *[one.name for one in fields(TaskSpec) if one.name not in UNDECLARABLE]
+)
+
+
+class _Template(NamedTuple):
+    """A task with its `given` options and the fixed declared ones. The `open` ones remain."""
+
+    given: Any
+    spec: TaskSpec
+    open: list[ArgumentOption]
 
 
 def with_declared(
@@ -45,6 +63,7 @@ def with_declared(
     found, version, has_repeats = list(specs), "", False
     keys: set[tuple[str, str]] = set()
     turns: dict[Name, int] = {}
+    templates: dict[tuple[str, str, str], _Template] = {}
     for position, spec in enumerate(specs):
         name = ctx.name(spec.queue)
         if key := spec.idempotency_key:
@@ -56,16 +75,21 @@ def with_declared(
         if not (is_gang and position):
             version = expected_version(tables, name, spec, run, turns) or submitter
         declared = None if spec.payload_form else tables.declared.find(name, spec.type, version)
-        if declared is None or not declared.has_options:
+        if declared is None:
             continue
-        values = _values(declared, spec, position, read)
-        own = (
-            values if isinstance(values, Rejected) else merged(tables, name, spec, declared, values)
-        )
+        # The tasks of a batch mostly differ only in their payloads.
+        template = templates.get((spec.queue, spec.type, version))
+        if template is None or template.given != _options_of(spec):
+            template = templates[spec.queue, spec.type, version] = _template(
+                tables, name, spec, declared
+            )
+            if refused := _check_needs(template.spec) or _check_rights(ctx, template.spec):
+                return refused
+        texts = _values(declared, spec, position, read) if template.open else {}
+        own = texts if isinstance(texts, Rejected) else _filled(template, declared, texts)
         if isinstance(own, Rejected):
             return own
-        if refused := _check_rights(ctx, own):
-            return refused
+        own.payload, own.idempotency_key = spec.payload, key
         if is_gang:
             own.cache_ms = 0  # its tasks start together
         found[position] = own
@@ -104,8 +128,6 @@ def _values(
     position: int,
     read: Mapping[tuple[int, int], dict[str, str]],
 ) -> dict[str, str] | Rejected:
-    if not open_options(declared, spec):
-        return {}
     if isinstance(spec.payload, bytes) and not is_pointer(spec.payload):
         return read_payload(declared.binding, parse_payload(spec.payload))
     found = read.get((position, digest_of(declared.binding)))
@@ -119,20 +141,33 @@ def merged(
     tables: TaskTables, queue: Name, spec: TaskSpec, declared: TaskType, texts: Mapping[str, str]
 ) -> TaskSpec | Rejected:
     """Return a copy of a task with its declared options. `texts` were read from its arguments."""
+    template = _template(tables, queue, spec, declared)
+    return _check_needs(template.spec) or _filled(template, declared, texts)
+
+
+def _template(tables: TaskTables, queue: Name, spec: TaskSpec, declared: TaskType) -> _Template:
+    base, rate = declared.options, declared.rate_limit
+    rates = {rate: 1} if (queue[0], rate) in tables.scheduling.limits else {}
+    needs = _merged_needs(spec.needs or Needs(), base.needs or Needs(), rates)
+    unset = {name: value for name, value in scalars_of(base) if not getattr(spec, name)}
+    fixed = replace(spec, needs=needs, labels={**base.labels, **spec.labels}, **unset)
+    return _Template(_options_of(spec), fixed, open_options(declared, spec))
+
+
+def _filled(
+    template: _Template, declared: TaskType, texts: Mapping[str, str]
+) -> TaskSpec | Rejected:
     values: dict[str, Any] = {}
-    for one in open_options(declared, spec):
+    for one in template.open:
         text = texts.get(one.option)
         if text is None or validate_name("key", text, empty_allowed=True):
             return _unusable(declared, one)
         values[one.option] = (milliseconds_of(text) or 0) if one.option == DELAY else text
-    base = with_values(declared.options, values) if values else declared.options
-    rate = declared.rate_limit
-    rates = {rate: 1} if (queue[0], rate) in tables.scheduling.limits else {}
-    needs = _merged_needs(spec.needs or Needs(), base.needs or Needs(), rates)
-    if needs is not None and (refused := check_needs(needs)):
-        return refused
-    unset = {name: value for name, value in scalars_of(base) if not getattr(spec, name)}
-    return replace(spec, needs=needs, labels={**base.labels, **spec.labels}, **unset)
+    return with_values(template.spec, values)
+
+
+def _check_needs(spec: TaskSpec) -> Rejected | None:
+    return None if spec.needs is None else check_needs(spec.needs)
 
 
 def _merged_needs(own: Needs, base: Needs, rates: dict[str, int]) -> Needs | None:
