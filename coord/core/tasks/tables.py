@@ -121,7 +121,7 @@ class TaskTables:
         self.namespace_quotas: Table[str, NamespaceQuota] = Table(
             "namespace_quotas", encode_namespace_quota, decode_namespace_quota, place=220
         )
-        self.declared = Declarations()  # `coord.core.tasks.declared` lists its tables
+        self.declared = Declarations(scheduling.versions)  # its own domain lists its tables
         self.family = Family()  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.attachments` these
         self.extensions = Extensions()  # and `coord.core.extensions` these

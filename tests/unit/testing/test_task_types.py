@@ -112,6 +112,15 @@ async def test_each_task_has_the_options_of_the_version_that_runs_it(cluster):
     assert (await submitted(cluster, requires=["coord/version=2"])).priority == 2
 
 
+async def test_without_shares_the_newest_version_with_workers_decides(cluster):
+    await deploy(cluster, 1, "1")
+    new = await deploy(cluster, 2, "2")
+    await deploy(cluster, 1, "1")
+    assert (await submitted(cluster)).priority == 2
+    await new.stop()
+    assert (await submitted(cluster)).priority == 1
+
+
 async def test_a_repeated_submit_survives_changed_declarations(cluster):
     submit = partial(cluster.client.tasks.submit, "q", b"1.5", type="job", delay_ms=60_000)
     early = await submit(idempotency_key="early")

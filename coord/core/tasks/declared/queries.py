@@ -48,8 +48,8 @@ def _versions(state: State, queue: Name, name: str) -> list[TypeInfo]:
     tables = state.task_tables
     catalogs = [one for one in tables.declared.ranked[queue] if name in one.by_name]
     routed = tables.scheduling.versions.routed.get(queue[0], ())
-    shares = [(one.share, one.name[1]) for one in routed if one.handles(queue[1], name)]
-    current = max(shares)[1] if shares else catalogs[0].version
+    shares = [one for one in routed if one.is_current and one.handles(queue[1], name)]
+    current = shares[0].name[1] if shares else tables.declared.current_version(queue, name)
     types: dict[str, TaskType] = {}
     workers: dict[str, int] = {}
     for one in catalogs:

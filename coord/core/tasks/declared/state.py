@@ -11,6 +11,7 @@ from typing import Any, Final
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.scheduling.versions import Versions
 from coord.core.tasks.declared.records import (
     Catalog,
     CatalogKey,
@@ -30,9 +31,10 @@ DeclarerKey = tuple[int, str]
 class Declarations:
     """The task types of all namespaces."""
 
-    __slots__ = ("affected", "catalogs", "declarers", "queues", "ranked", "size")
+    __slots__ = ("_versions", "affected", "catalogs", "declarers", "queues", "ranked", "size")
 
-    def __init__(self) -> None:
+    def __init__(self, versions: Versions) -> None:
+        self._versions = versions
         self.catalogs: Table[CatalogKey, Catalog] = Table(
             "type_catalogs", encode_catalog, decode_catalog, place=720
         )
@@ -59,10 +61,23 @@ class Declarations:
 
     def find(self, queue: Name, kind: str, version: str = "") -> TaskType | None:
         """Return the declaration for a task that is pinned to a version or, with "", to none."""
+        version = version or self.current_version(queue, kind)
         for catalog in self.ranked.get(queue, ()):
-            if kind in catalog.by_name and version in ("", catalog.version):
+            if kind in catalog.by_name and catalog.version == version:
                 return catalog.by_name[kind]
         return None
+
+    def current_version(self, queue: Name, kind: str) -> str:
+        """Return the version whose declaration applies to a task that has none. Restarting a worker
+        of an old version, which finishes its runs, does not change it."""
+        found = [one.version for one in self.ranked.get(queue, ()) if kind in one.by_name]
+        if not found or not found[0]:
+            return ""
+        for version in found:
+            known = self._versions.known.get((queue[0], version))
+            if known is not None and known.is_current:
+                return version
+        return found[0]
 
     def candidates(self, queue: Name, kind: str) -> list[TaskType]:
         """Return every declaration of a type, for callers that do not know the version yet."""
