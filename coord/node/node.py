@@ -18,6 +18,7 @@ from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
+from coord.node.disk_health import DiskReports
 from coord.node.metrics import make_exporter
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
@@ -156,6 +157,10 @@ class Node:
             replicator.on_role_change(self._on_role_change)
             await replicator.start()
             await server.history.start()
+            if isinstance(replicator, PySyncObjReplicator) and self.config.data_dir is not None:
+                reports = DiskReports(server, DiskSpace(self.config.data_dir).free_bytes)
+                replicator.watch_store("history", reports.history)
+                replicator.watch_store("free space", reports.space)
             await self._server.start()
         except BaseException:
             await self._tear_down(0)

@@ -16,7 +16,7 @@ import structlog
 
 from coord.ratelimit import LogLimiter
 from coord.replication.peers.transport import split_address, stop_listening
-from coord.replication.port import ReplicaStatus, Role
+from coord.replication.port import DiskFault, ReplicaStatus, Role
 
 MAX_CONNECTIONS: Final = 64
 _MAX_REQUEST_BYTES: Final = 8_192
@@ -32,6 +32,9 @@ _Response = tuple[HTTPStatus, str, bytes]  # with the content type
 def why_not_ready(status: ReplicaStatus, age_ms: int | None, election_timeout_ms: int) -> str:
     """Return why a running node is not ready, or "" if it is. A rolling restart stops the next node
     as soon as this one is ready, so a ready node must vote and be up to date."""
+    for fault in DiskFault:
+        if fault in status.alarms:
+            return f"disk {fault.name.lower()}"
     if status.leader_id is None:
         return "no leader"
     if status.role is Role.LEARNER:

@@ -8,13 +8,14 @@ append          the entries or heartbeat of a leader: prev_index, prev_term, ent
                 read (ReadIndex), fresh (a confirmed timestamp of the follower, which bounds the
                 age of its state)
 ack             the answer of a follower once its promise is durable: append, next, success, reset,
-                read, mark (a timestamp on the follower's clock), promise_ms (for a leader lease)
+                read, mark (a timestamp on the follower's clock), promise_ms (for a leader lease),
+                condition (see `raft.health`; omitted by a node that is fit)
 seen            the answer of a follower before that: it is alive and follows, and promises nothing:
-                append, read, mark, promise_ms, full (its disk is full)
+                append, read, mark, promise_ms, condition, full (its disk is full)
 vote_request    last_index, last_term, forced (by a leadership transfer)
 vote            a vote, granted for `term`
 pre_vote        the question whether the receiver would vote for the sender in term `wanted`:
-                last_index, last_term
+                last_index, last_term, condition (if it would yield to a fitter node)
 pre_vote_reply  wanted, granted
 stale           the receiver's term is old; the sender's is `term`
 timeout_now     the request to stand for election at once (leadership transfer)
@@ -46,6 +47,7 @@ Message = dict[str, Any]
 MAX_INDEX = 2**62
 MAX_WORD = 64
 MAX_FOUNDERS = 64
+_MAX_CONDITION = 255
 
 
 class InvalidMessageError(ValueError):
@@ -66,6 +68,10 @@ def _are_numbers(values: Iterable[object]) -> bool:
 
 def _is_flag(value: object) -> bool:
     return type(value) is bool
+
+
+def _is_condition(value: object) -> bool:
+    return type(value) is int and 0 <= value <= _MAX_CONDITION
 
 
 def _is_bytes(value: object) -> bool:
@@ -205,8 +211,14 @@ def is_members(fields: object) -> TypeGuard[Message]:
 # These fields may be missing, because peers of an older version do not send them.
 _OPTIONAL: Mapping[str, Mapping[str, _Check]] = {
     "append": {"fresh": _is_confirmed_mark},
-    "ack": {"mark": _is_number, "promise_ms": _is_number},
-    "seen": {"mark": _is_number, "full": _is_flag, "promise_ms": _is_number},
+    "ack": {"mark": _is_number, "promise_ms": _is_number, "condition": _is_condition},
+    "seen": {
+        "mark": _is_number,
+        "full": _is_flag,
+        "promise_ms": _is_number,
+        "condition": _is_condition,
+    },
+    "pre_vote": {"condition": _is_condition},
 }
 
 

@@ -56,6 +56,15 @@ class WriteBlock(StrEnum):
     LEADERSHIP_TRANSFER = "LEADERSHIP_TRANSFER"
 
 
+class DiskFault(StrEnum):
+    """What is wrong with one of a node's stores. The values are the names of alarms."""
+
+    FULL = "DISK_FULL"
+    FAILING = "DISK_FAILING"
+    STALLED = "DISK_STALLED"
+    LOW = "DISK_LOW"  # only a reason to hand over: the disk quota has its own alarm
+
+
 class WriteBlockedError(ReplicationError):
     """The node accepts no writes for now, and nothing was proposed. `reason` is a `WriteBlock`, or
     a word of another implementation."""

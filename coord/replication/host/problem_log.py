@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from coord.ratelimit import LogLimiter
@@ -27,6 +27,7 @@ class ProblemLog:
         self._problem = ""  # with the members' states, as logged last
         self._snapshot_problem = ""  # as logged last
         self._value_problem = ""  # as logged last
+        self._faults: Mapping[str, str] = {}  # as logged last
 
     def look_at(self, replica: Replica) -> None:
         """Report new problems. To be called at every tick."""
@@ -34,6 +35,18 @@ class ProblemLog:
         self._report_states(replica.state_check.problem)
         self._report_snapshots(replica.snapshots.problem)
         self._report_values(replica.upkeep.problem)
+        self._report_stores(replica.health.faults)
+
+    def _report_stores(self, faults: Mapping[str, str]) -> None:
+        """Report each change in the faults of the node's stores."""
+        if faults == self._faults:
+            return
+        self._faults = faults
+        if faults:
+            stores = ", ".join(f"{name}: {fault}" for name, fault in faults.items())
+            self._limiter.log(self._log.warning, "disk_unhealthy", stores=stores)
+        else:
+            self._limiter.log(self._log.info, "disk_healthy_again")
 
     def _report_joining(self, why: str) -> None:
         """Report once why this node does not vote yet, if it takes a while."""

@@ -30,6 +30,7 @@ from coord.replication.host.responsive_clock import ResponsiveClock, seconds_pas
 from coord.replication.host.status import status_before_start, status_of
 from coord.replication.peers.tls import PeerSecurity
 from coord.replication.port import KeepsValues, ReplicaStatus, StateMachine
+from coord.replication.raft.health import StoreState
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import load_in_thread
@@ -205,10 +206,19 @@ class PySyncObjReplicator:
             self._levels,
         )
         driver.attach(replica, links.transport)
+        snapshots, values = self._snapshot_thread, self._value_thread
+        replica.health.watch("snapshots", lambda: StoreState(snapshots.progress))
+        if values is not None:
+            replica.health.watch("values", lambda: StoreState(values.progress), vital=True)
         links.transport.set_peers(replica.known_peers.addresses)
         await links.transport.start()
         driver.start_ticking()
         self._tasks = [asyncio.create_task(watch_directory(storage.check_in_place, self.fail))]
+
+    def watch_store(self, name: str, report: Callable[[], StoreState]) -> None:
+        """Count another store's faults against this node's fitness to lead. Only after `start`."""
+        assert self._driver.replica is not None, "start first"
+        self._driver.replica.health.watch(name, report)
 
     def _ports(self, links: PeerLinks, log_storage: LogStorage) -> NodePorts:
         return NodePorts(

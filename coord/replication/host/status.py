@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.replication.peers.transport import PeerTransport
-from coord.replication.port import PeerProgress, ReplicaStatus, Role
+from coord.replication.port import DiskFault, PeerProgress, ReplicaStatus, Role
 from coord.replication.raft.replica import Replica
 from coord.replication.settings import ReplicationConfig
 
@@ -11,7 +11,9 @@ from coord.replication.settings import ReplicationConfig
 def alarms_of(replica: Replica) -> tuple[str, ...]:
     """Return the alarms that an operator should look at, as words for programs."""
     own = replica.context.write_block_reason
-    return (*((own,) if own is not None else ()), *replica.snapshots.alarms, *replica.upkeep.alarms)
+    disk = {own, *replica.health.faults.values()} - {DiskFault.LOW}
+    faults = [fault.value for fault in DiskFault if fault in disk]
+    return (*faults, *replica.snapshots.alarms, *replica.upkeep.alarms)
 
 
 def status_of(

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from coord.replication.messages import Message
 from coord.replication.port import Role
+from coord.replication.raft.health import Condition
 from coord.replication.raft.leader_transfer import LeadershipTransfer
 from coord.replication.raft.message_filter import Answer
 from coord.replication.raft.progress import LeaderProgress
@@ -63,6 +64,7 @@ class Answers:
         progress.heard_at[peer_id] = self._now()
         engine.note_alive(peer_id)
         if "append" in message:
+            progress.conditions[peer_id] = message.get("condition", Condition.FIT)
             progress.staleness.answered(peer_id, message, self._staleness)
         return progress
 

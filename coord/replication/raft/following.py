@@ -132,6 +132,7 @@ class Following:
             mark=self._staleness.mark(),
             **self._promise,
         )
+        self._add_condition(ack)
         if success:
             self._outbox.promise(peer_id, ack)
         else:
@@ -154,4 +155,9 @@ class Following:
                 full=self._context.write_block_reason is not None,
                 **self._promise,
             )
+            self._add_condition(seen)
             self._outbox.transmit(peer_id, seen)
+
+    def _add_condition(self, reply: Message) -> None:
+        if condition := self._context.health.reported:
+            reply["condition"] = int(condition)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from coord.replication.port import NotLeaderError, ReplicationError, Role
+from coord.replication.raft.health import Condition
 from coord.replication.raft.replica_context import ReplicaContext
 
 TransferDone = Callable[[str | None], None]
@@ -51,7 +52,9 @@ class LeadershipTransfer:
             raise ReplicationError("a leadership transfer is already in progress")
         voters = self._electorate.voting_peers
         matches = {peer: self._engine.match_index(peer) for peer in voters if peer in able}
-        chosen = target or pick_target(matches)
+        conditions = self._context.account.current().conditions
+        ready = {p: at for p, at in matches.items() if conditions.get(p, 0) < Condition.REPLAYING}
+        chosen = target or pick_target(ready or matches)
         if chosen is None or chosen not in matches:
             raise ReplicationError(
                 f"cannot transfer leadership to {target or 'any node'} right now"
@@ -88,9 +91,10 @@ class LeadershipTransfer:
 
     def _is_settled(self, last_index: int) -> bool:
         """Return whether all callers have their outcomes: a leader that follows cannot tell them.
-        One that is unable to write would wait in vain."""
+        One that is unable to write, or still replaying, would wait in vain."""
         blocked = self._context.write_block_reason is not None
-        return blocked or self._engine.applied_index == last_index
+        delayed = self._context.health.condition >= Condition.REPLAYING
+        return blocked or delayed or self._engine.applied_index == last_index
 
     def leader_is(self, leader_id: str | None) -> None:
         """Complete the transfer if another node leads now."""

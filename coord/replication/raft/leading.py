@@ -24,6 +24,7 @@ from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.sending import Sending
 from coord.replication.raft.snapshots.exchange import SnapshotExchange
+from coord.replication.raft.succession import Succession
 
 
 class Leading:
@@ -49,6 +50,7 @@ class Leading:
         self.reads = ReadIndex(context.electorate.is_majority)
         self.proposals = Proposals(context.settings)
         self._transfer = LeadershipTransfer(context)
+        self._succession = Succession(context)
         self._reading = Reading(context, self.reads)
         self.sending = Sending(context, self.reads, self._transfer)
         self._answers = Answers(
@@ -99,11 +101,13 @@ class Leading:
 
         Raises NotLeaderError, or ReplicationError if no node can take over or a transfer is under
         way."""
+        return self._transfer.begin(target, self._able_to_lead(), done)
+
+    def _able_to_lead(self) -> set[str]:
         context, progress = self._context, self._account.while_leading()
         full = progress.full if progress is not None else set()
         applicants, behind = self._joining.applicants(context.now()), context.levels.behind()
-        able = context.connected.difference(applicants, full, behind)
-        return self._transfer.begin(target, able, done)
+        return context.connected.difference(applicants, full, behind)
 
     def flush(self) -> None:
         """Send the proposed entries, and begin a round for the waiting reads."""
@@ -175,7 +179,7 @@ class Leading:
         self.sending.tick(progress, now)
         self._reading.begin()
         self._snapshots.tick_senders(progress, now)
-        self._abdicate_if_blocked()
+        self._hand_over_if_unfit(now)
         self._transfer.advance()
 
     def synced(self) -> None:
@@ -197,14 +201,19 @@ class Leading:
             self._context.election.voted(self._context.now())
             self.reads.fail_all()
             self.proposals.clear()
+            self._succession = Succession(self._context)
             self._account.stop_leading()
         self._transfer.leader_is(leader_id)
 
-    def _abdicate_if_blocked(self) -> None:
-        """Transfer leadership if this leader cannot write and another one could."""
-        if self._context.write_block_reason is not None and self._transfer.others_keep_more():
+    def _hand_over_if_unfit(self, now: float) -> None:
+        """Transfer leadership if another node would serve better."""
+        if self._transfer.under_way:
+            return
+        successor = self._succession.choose(now, self._able_to_lead())
+        is_full = self._context.write_block_reason is not None
+        if successor is not None or (is_full and self._transfer.others_keep_more()):
             with contextlib.suppress(ReplicationError):  # no node can take over
-                self.transfer(None, _ignore)
+                self.transfer(successor, _ignore)
 
 
 def _ignore(leader_id: str | None) -> None:

@@ -33,6 +33,7 @@ class LeaderProgress:
     flows: dict[str, PeerFlow] = field(default_factory=lambda: defaultdict(PeerFlow))
     heard_at: dict[str, float] = field(default_factory=dict)
     full: set[str] = field(default_factory=set)  # peers that reported a full disk
+    conditions: dict[str, int] = field(default_factory=dict)  # as last reported
     sent_at: dict[str, float] = field(default_factory=dict)
     snapshots: dict[str, SnapshotSender] = field(default_factory=dict)
     catching_up: dict[str, float] = field(default_factory=dict)  # when it last needed the WAL

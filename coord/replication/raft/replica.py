@@ -17,9 +17,17 @@ from random import Random
 
 from coord.replication.epoch import lineage_of
 from coord.replication.messages import Message, StampGuard, check_message, is_members
-from coord.replication.port import Member, MembershipChange, Role, StateMachine, WriteBlock
+from coord.replication.port import (
+    DiskFault,
+    Member,
+    MembershipChange,
+    Role,
+    StateMachine,
+    WriteBlock,
+)
 from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.raft.following import Following
+from coord.replication.raft.health import StoreState
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.log_cache import LogCache
@@ -109,6 +117,8 @@ class Replica:
         self.account.is_in_memory = self._log_cache.has
         owner.may_apply = self.may_apply
         self._log_block: str | None = None
+        self.health = context.health
+        self._watch_stores()
         self.leading = Leading(
             context, self._joining, self.reconfiguration, self.snapshots, self.staleness
         )
@@ -142,6 +152,21 @@ class Replica:
         self.read = self.leading.read
         self.transfer = self.leading.transfer
 
+    def _watch_stores(self) -> None:
+        """Watch what the replica sees of its stores. The host adds the progress of its threads."""
+        log, health = self.log, self.health
+        idle, full = StoreState(), StoreState(fault=DiskFault.FULL)
+
+        def log_and_vote() -> StoreState:
+            if self._log_block is not None:
+                return full
+            waits = log.synced_sequence < log.write_sequence
+            return StoreState(log.synced_sequence) if waits else idle
+
+        health.watch("log", log_and_vote, vital=True)
+        health.watch("values", lambda: full if self.values.writer.is_full else idle, vital=True)
+        health.watch("snapshots", lambda: full if self.snapshots.lacks_space else idle)
+
     # Inputs
 
     def tick(self) -> None:
@@ -159,6 +184,7 @@ class Replica:
         self.snapshots.take_if_due()
         self.upkeep.tick(now, disk_is_full=self.context.write_block_reason is not None)
         self.block_writes(self._log_block)
+        self.health.tick(now, self.may_apply)
         self.known_peers.tick()
         leads = self.engine.role is Role.LEADER
         self.state_check.tick(self.engine.applied_index, self.log.last_index if leads else None)

@@ -10,6 +10,7 @@ from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import EnginePort, EngineSettings, HardenedEngine
 from coord.replication.membership import Electorate, Membership, membership
 from coord.replication.port import Member, Role
+from coord.replication.raft.health import Health
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.membership.own_join import OwnJoin
 from coord.replication.raft.outbox import Outbox
@@ -58,6 +59,7 @@ class ReplicaContext:
             engine_port,
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
+        self.health = Health(self.log, self.engine, settings)
         self.account = LeaderAccount(
             self.electorate, self.engine, self.connected, settings, ports.real_now
         )

@@ -7,10 +7,11 @@ from typing import Any
 
 from coord.replication.election import log_is_current
 from coord.replication.messages import Message
-from coord.replication.port import Role
+from coord.replication.port import DiskFault, Role
+from coord.replication.raft.health import Condition
 from coord.replication.raft.replica_context import ReplicaContext
 
-FULL_DISK_WAITS_S = 2.0
+YIELD_S = 2.0  # without a leader, after which a node no longer leaves the election to fitter ones
 
 
 class Voting:
@@ -28,7 +29,7 @@ class Voting:
         self._election = context.election
         self._now = context.now
         self._led_at = self._now()
-        self._waits = False  # the own disk is full, so the other nodes may try first
+        self._waits = False  # the own disk is full or stalled, so the other nodes may try first
         self._forced = False
         self._voters: set[str] = set()  # nodes that voted for this one in its present candidacy
         self._voted = False
@@ -44,18 +45,25 @@ class Voting:
         """Begin a pre-vote if no leader was heard for long enough.
 
         A node with a full disk first leaves the election to the others, which can store new
-        entries."""
+        entries. One with a stalled log could not store its vote, and would only raise the term."""
         now = self._now()
         if self._election.leader_is_fresh(now):
             self._led_at = now
         disk_is_full = self._context.write_block_reason is not None
-        self._waits = disk_is_full and now < self._led_at + FULL_DISK_WAITS_S
+        is_stalled = self._context.health.faults.get("log") is DiskFault.STALLED
+        self._waits = is_stalled or (disk_is_full and now < self._led_at + YIELD_S)
         if self._may_ask() and self._election.expired(now):
             self._ask_for_support(now)
 
     def _may_ask(self) -> bool:
         leads = self._engine.role is Role.LEADER
         return self._electorate.votes and not leads and not self._waits
+
+    def _handicap(self, now: float) -> int:
+        """Return the condition for which this node yields to fitter ones, or 0. It expires, because
+        a fitter node may be unable to win."""
+        condition = self._context.health.condition
+        return int(condition if now < self._led_at + YIELD_S else Condition.FIT)
 
     def engine_asks(self, peer_id: str, message: dict[str, Any]) -> None:
         """Send a vote request of the engine."""
@@ -86,6 +94,8 @@ class Voting:
             last_index=log.last_index,
             last_term=log.last_term,
         )
+        if handicap := self._handicap(now):
+            request["condition"] = handicap
         for peer_id in self._electorate.voting_peers:
             self._outbox.transmit(peer_id, dict(request))
 
@@ -108,18 +118,23 @@ class Voting:
             and wanted > self._engine.term
             and log_is_current(candidate, own)
         )
+        handicap = message.get("condition", Condition.FIT)
+        is_fitter = self._may_ask() and self._context.health.condition < handicap
+        is_better = candidate < own or (candidate == own and is_fitter)
+        if is_fitter and candidate == own:
+            granted = False
         if granted and candidate == own and self._election.insists(wanted):
-            granted = peer_id < self._electorate.self_id  # one of the two has to give way
+            # One of the two has to give way.
+            granted = (handicap, peer_id) < (self._handicap(now), self._electorate.self_id)
         if granted and self._electorate.votes:
             self._election.supports(peer_id, wanted, now)
         reply = self._outbox.make("pre_vote_reply", wanted=wanted, granted=granted)
         self._outbox.transmit(peer_id, reply)
-        if candidate < own and wanted == self._engine.term + 1:
+        if is_better and wanted == self._engine.term + 1:
             self._step_in(now, wanted)
 
     def _step_in(self, now: float, wanted: int) -> None:
-        """Begin a pre-vote in place of a candidate whose log is behind this one. That candidate can
-        hardly win, so its attempt would be in vain."""
+        """Begin a pre-vote in place of a candidate that is less fit, or whose log is behind."""
         fresh = self._election.leader_is_fresh(now)
         if self._may_ask() and not fresh and self._election.is_open(wanted):
             self._ask_for_support(now)

@@ -15,7 +15,6 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
 from threading import Thread
 from typing import Any, Generic, TypeVar
@@ -24,6 +23,7 @@ from coord.histogram import Histogram
 from coord.replication.storage.operations import LogWriter, Numbered
 from coord.replication.storage.writes import WriteOp
 from coord.wal import DiskFullError
+from coord.wal.disk_thread import DiskThread
 
 DISK_RETRY_S = 0.25
 StoreT = TypeVar("StoreT")
@@ -179,9 +179,14 @@ class StoreThread(Generic[StoreT]):
         self._store = store
         self._after = after
         self._on_failed = on_failed
-        self._executor = ThreadPoolExecutor(1, thread_name_prefix=f"coord-{name}")
+        self._executor = DiskThread(f"coord-{name}")
         self._loop = asyncio.get_running_loop()
         self._stopped = False
+
+    @property
+    def progress(self) -> int | None:
+        """See `DiskThread.progress`."""
+        return self._executor.progress
 
     def run(self, job: Callable[[StoreT], Any], done: Callable[[Any], None]) -> None:
         """See `SnapshotWorker`. After `stop`, no job is run and no callback is called."""

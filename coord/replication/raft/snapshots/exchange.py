@@ -70,6 +70,7 @@ class SnapshotExchange:
         )
         self._failures = 0  # attempts since the last successful snapshot
         self._retry_at = 0.0
+        self._found_no_space = False  # in the last attempt
         self.problem = ""  # reason why the last attempt failed, or ""
         self._receiver = SnapshotReceiver(
             worker, self._answer, self._load_received, context.ports.failed
@@ -158,6 +159,11 @@ class SnapshotExchange:
         return [*alarms, LOG_TOO_LARGE] if self.log_is_too_large else alarms
 
     @property
+    def lacks_space(self) -> bool:
+        """True while a snapshot is being retried because the disk was full."""
+        return self._found_no_space and (self._taker.busy or self._ports.now() < self._retry_at)
+
+    @property
     def why_nothing_grows(self) -> str | None:
         """The reason why the state may not grow until the log has shrunk, or None."""
         return LOG_TOO_LARGE if self.log_is_too_large else None
@@ -182,6 +188,7 @@ class SnapshotExchange:
         longest_s = MAX_FULL_RETRY_S if isinstance(error, DiskFullError) else MAX_RETRY_S
         wait_s = min(RETRY_S * 2 ** min(self._failures, 20), longest_s)
         self._failures += 1
+        self._found_no_space = isinstance(error, DiskFullError)
         self._retry_at = self._ports.now() + wait_s
         why = str(error) or type(error).__name__
         self.problem = (
@@ -191,6 +198,7 @@ class SnapshotExchange:
 
     def _succeeded(self) -> None:
         self._failures = 0
+        self._found_no_space = False
         self.problem = ""
 
     def _members_at(self, index: int) -> bytes:
