@@ -20,6 +20,7 @@ from chaos.nemeses.processes import (
     RollingRestart,
 )
 from chaos.nemeses.snapshots import Snapshots
+from chaos.nemeses.stores import FullStore, StalledStore
 from chaos.nemeses.values import ValueCrash, ValueDamage
 
 # To add a nemesis, write a module for it and add a line here.
@@ -44,6 +45,8 @@ NEMESES: dict[str, type[Nemesis]] = {
         Snapshots,
         SlowDisk,
         FullDisk,
+        StalledStore,
+        FullStore,
         FailingSyncs,
         PowerCut,
         TornWrite,

@@ -11,6 +11,7 @@ from pathlib import Path
 from chaos.nodes.clocks import BentClock, BentEventLoop
 from chaos.nodes.control import MachineFaults, add_note, read_faults, write_seen
 from chaos.nodes.disk import FaultyDisk
+from chaos.nodes.history import faulty_history
 from chaos.nodes.values import FaultyStore
 from coord.node.config import load_config
 from coord.node.node import Hardware
@@ -50,6 +51,8 @@ class SteeredMachine:
         if number == self._number:
             return
         self._number, self._faults = number, faults
+        with self.disk.changed:
+            self.disk.changed.notify_all()
         self.monotonic.bend(faults.monotonic_ahead_ms, faults.monotonic_permille)
         self.wall.bend(faults.wall_ahead_ms, faults.wall_permille)
         if self._loop is not None:
@@ -68,7 +71,8 @@ def main(folder: Path) -> int:
         lambda: now_ns() / 1e9,
         partial(FaultyStore, steered.disk),
     )
-    return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)
+    with faulty_history(steered.disk):
+        return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)
 
 
 if __name__ == "__main__":

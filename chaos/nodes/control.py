@@ -30,6 +30,8 @@ class MachineFaults:
     sync_delay_ms: int = 0
     sync_fails: bool = False
     disk_full: bool = False
+    stalled_store: str = ""  # "log", "values", "snapshots" or "history"
+    full_store: str = ""
     power_cut_permille: int | None = None
     dies_in_store: str = ""  # during the next "write" or "delete" of values
     monotonic_ahead_ms: int = 0

@@ -28,6 +28,7 @@ class FaultyDisk:
 
     def __init__(self, faults: Callable[[], MachineFaults], note: Callable[[str], None]) -> None:
         self.faults, self.note = faults, note
+        self.changed = threading.Condition()  # to be notified when the faults change
         self.mutex = threading.RLock()
         self._unsynced: dict[str, _Unsynced] = {}  # by path; all open files of a path share it
         self._real = OsFileSystem()
@@ -96,6 +97,13 @@ class FaultyDisk:
         if self.faults().disk_full:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
+    def use_store(self, store: str, *, grows: bool = True) -> None:
+        """Hang while the store is stalled, without using CPU time. Raise an error if it is full."""
+        with self.changed:
+            self.changed.wait_for(lambda: self.faults().stalled_store != store)
+        if grows and self.faults().full_store == store:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
     def before_sync(self, path: str) -> None:
         """Wait as long as the disk takes, and raise an error if it fails."""
         faults = self.faults()
@@ -145,9 +153,11 @@ class _FaultyFile:
 
     def __init__(self, disk: FaultyDisk, path: str, real: AppendFile, unsynced: _Unsynced) -> None:
         self._disk, self._path, self._real, self._unsynced = disk, path, real, unsynced
+        self._store = "snapshots" if os.path.dirname(path).endswith("/snapshots") else "log"
 
     def write(self, data: bytes | memoryview) -> int:
         self._disk.refuse_if_full()
+        self._disk.use_store(self._store)
         with self._disk.mutex:
             if self._stays_here():
                 self._unsynced.data += data
@@ -176,6 +186,7 @@ class _FaultyFile:
             self._unsynced.start = size
 
     def fdatasync(self) -> None:
+        self._disk.use_store(self._store, grows=False)
         try:
             self._disk.before_sync(self._path)
         except OSError:

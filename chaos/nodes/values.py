@@ -30,8 +30,9 @@ class FaultyStore(SqliteStore):
 
     @contextmanager
     def _faulty(self, change: str) -> Iterator[None]:
+        self._disk.use_store("values", grows=False)
         path, faults = str(self._path), self._disk.faults()
-        if faults.disk_full:
+        if faults.disk_full or faults.full_store == "values":
             raise DiskFullError(path)
         try:
             self._disk.before_sync(path)

@@ -239,6 +239,24 @@ class FaultInjector:
         self._renewed.discard(node.node_id)
         self._founded.add(node.node_id)
 
+    # Single stores
+
+    def _harm_store(self, fault: Fault) -> None:
+        for node in self._nodes(fault):
+            node.store_faults.until[fault.kind] = self._world.clock.now + fault.amount
+
+    _log_stalls = _values_stall = _values_full = _snapshots_stall = _harm_store
+    _snapshots_full = _history_stalls = _history_fails = _harm_store
+
+    def _long_replay(self, fault: Fault) -> None:
+        """Restart all nodes. The targets start first, but then apply nothing for a while."""
+        self._harm_store(fault)
+        targets = self._nodes(fault)
+        for node in self._world.nodes.values():
+            if node.alive:
+                self._world.kill(node, power_loss=False)
+                self.restart_later(node, 0.01 if node in targets else 0.3)
+
     # Values
 
     def _harm_values(self, fault: Fault) -> None:

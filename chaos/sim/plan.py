@@ -33,6 +33,10 @@ VALUES = (
     "lose_value", "tear_value", "damage_value", "lose_store", "disk_full",
     "crash_before_store", "crash_in_gc", "crash_in_transfer",
 )  # fmt: skip
+STORES = (
+    "log_stalls", "values_stall", "values_full", "snapshots_stall", "snapshots_full",
+    "history_stalls", "history_fails", "long_replay",
+)  # fmt: skip
 EVERYTHING = (*KILLS, *LINKS, *LOAD, *DISKS, *TIMES, *POWER, "transfer")
 
 
@@ -110,6 +114,11 @@ PROFILES: dict[str, Profile] = {
                 "slow_disk", "sync_fails", "reset"), (4_000, 20_000), (15, 40, 1_000_000), (1, 20),
                 late=0.1, think_s=0.1, heal=0.2, storm_s=6.0, values=True, workflows=0.3,
                 chunk_bytes=8_000),
+        Profile("handover", (*STORES, "damage_value"), (20_000,), (100,), late=0.0, clients=2,
+                think_s=0.1, storm_s=12.0, values=True, workflows=0.3, chunk_bytes=8_000),
+        Profile("bad-stores", (*STORES, "disk_full", "kill_leader", "power_cut", "isolate", "reset",
+                "transfer"), (4_000, 20_000), (40, 120), late=0.1, clients=3, heal=0.6, storm_s=12.0,
+                values=True, workflows=0.3, chunk_bytes=8_000, lease_s=0.3),
         Profile("workflows", (*KILLS, *LINKS, *MEMBERS, *POWER, "transfer"), (600, 4_000),
                 (40, 120), late=0.1, think_s=0.05, storm_s=5.0, spares=2, workflows=0.8),
         Profile("children", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
@@ -344,6 +353,9 @@ class _FaultWriter:
 
     def write(self) -> list[Fault]:
         rng = self.rng
+        if self.profile.name == "handover":  # one fault, which lasts until the healing
+            nodes = rng.choice(((LEADER,), (LEADER,), self.plan.node_ids))
+            return [Fault(rng.uniform(2.5, 3.5), rng.choice(self.profile.kinds), nodes, 10.0)]
         while True:
             self.now_s += rng.choice((rng.uniform(0.001, 0.06), rng.uniform(0.05, 1.2)))
             if self.now_s >= self.plan.storm_s:
@@ -394,4 +406,4 @@ class _FaultWriter:
             case "stall":
                 return rng.choice((0.1, 0.5, 2.0))
             case _:
-                return 0.0
+                return rng.choice((1.0, 2.5, 4.0)) if kind in STORES else 0.0

@@ -83,15 +83,22 @@ class ValueChecks:
 
     # Checks
 
-    def look(self) -> None:
-        """Check each running node's snapshot, and let the node read some values."""
+    def look(self, *, reads: bool) -> None:
+        """Check each running node's snapshot, and with `reads` let it read some values."""
         if not self._written:
             return
         for node in self._nodes:
             if node.replica is not None:
                 self._check_snapshot(node)
+            if node.replica is not None and reads:
                 keys = self._rng.choices(list(self._written), k=READS_AT_ONCE)
                 node.guard(partial(self._read, node.replica.values, keys, node.node_id))
+
+    def check_repaired(self) -> None:
+        """Check that no store still has a damaged value, although nothing may have read it."""
+        for node in self._nodes:
+            if not all(self._is_intact(key, node) for key in node.value_store.rows):
+                raise Violation(f"{node.node_id} has not repaired a damaged value")
 
     def read_everything(self, members: Iterable[SimNode]) -> None:
         """Let the members read all values of the final state."""

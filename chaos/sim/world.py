@@ -18,6 +18,7 @@ from chaos.sim.ages import Ages
 from chaos.sim.bounds import Bounds
 from chaos.sim.clock import SimClock
 from chaos.sim.faults import FaultInjector
+from chaos.sim.handover import HandoverChecks
 from chaos.sim.invariants import Invariants, Violation
 from chaos.sim.links import SimNetwork
 from chaos.sim.nodes.base import SimNode
@@ -111,6 +112,7 @@ class World:
         self.keys = KeyClients(self) if plan.profile == "watches" else None
         self.schedules = Deployers(self) if plan.profile == "schedules" else None
         self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
+        self._handover = HandoverChecks(self) if plan.profile == "handover" else None
         self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
         self._failure: Exception | None = None
@@ -147,6 +149,8 @@ class World:
             self.start(self.nodes[node_id])
         self.faults.schedule(plan.faults)
         self._run_until(plan.storm_s)
+        if self._handover is not None:
+            self.values.check_repaired()
         self.faults.end()
         self._run_until(plan.storm_s + PROGRESS_S)
         if self.promises.written_at <= plan.storm_s:
@@ -176,7 +180,9 @@ class World:
         """Run the checks that need to see all nodes."""
         running = [node for node in self.nodes.values() if node.alive]
         self.invariants.logs(running)
-        self.values.look()
+        self.values.look(reads=self._handover is None)  # reads would do the work of the scan
+        if self._handover is not None:
+            self._handover.look()
         for node in self.nodes.values():
             self._watch_vote(node)
             self.ages.look(node, self.clock.now)

@@ -357,6 +357,8 @@ def _diagnoses(reply: pb.DiagnoseResponse) -> list[NodeDiagnosis]:
             election_timeout_ms=one.election_timeout_ms,
             certificate_begins_unix_ms=one.certificate_begins_unix_ms,
             ca_expires_unix_ms=one.ca_expires_unix_ms,
+            value_scans=one.value_scans,
+            damaged_values=one.damaged_values,
         )
         for one in reply.nodes
     ]

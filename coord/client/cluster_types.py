@@ -119,7 +119,8 @@ class NodeStatus:
 class NodeDiagnosis:
     """Measurements of one node. `clock_offset_ms` and `round_trip_us` are relative to the node that
     responded. `disk_error` explains a failed test write. The disk figures are 0 for a node without
-    a disk, and the certificate times are 0 without TLS."""
+    a disk, and the certificate times are 0 without TLS. `value_scans` and `damaged_values` count
+    the completed scans for damage and the damaged copies found since the node started."""
 
     id: str
     disk_free_bytes: int
@@ -132,6 +133,8 @@ class NodeDiagnosis:
     election_timeout_ms: int
     certificate_begins_unix_ms: int
     ca_expires_unix_ms: int
+    value_scans: int = 0
+    damaged_values: int = 0
 
 
 @dataclass(frozen=True, slots=True)

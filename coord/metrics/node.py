@@ -15,7 +15,9 @@ from coord.security.bundle import ends_at, read_bundle
 # These are exported as 0 while they are not raised. Any other alarm appears when it is raised.
 _ALARMS: Final = (
     "BACKUP_FAILED",
+    "DISK_FAILING",
     "DISK_FULL",
+    "DISK_STALLED",
     "LOG_TOO_LARGE",
     "SNAPSHOT_FAILED",
     "VALUES_LOST",

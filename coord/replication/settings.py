@@ -29,6 +29,7 @@ class ReplicaSettings:
     max_pending_bytes: int = 64 * MEBIBYTE
     busy_retry_after_ms: int = 50
     transfer_s: float = 3.0
+    replay_entries: int = 1_000  # with more to apply, a node leaves leadership to others
     snapshot_entries: int = 100_000
     snapshot_bytes: int = 256 * MEBIBYTE
     max_log_bytes: int = 1024 * MEBIBYTE  # then nothing is accepted that makes the state larger

@@ -334,7 +334,9 @@ class RpcServer:
         return self.state_machine.state
 
     def _spare_bytes(self) -> int:
-        if WriteBlock.DISK_FULL in self.replicator.status().alarms:
+        status = self.replicator.status()
+        # A snapshot's alarm lasts until its next attempt, however much has been evicted by then.
+        if status.write_block_reason and WriteBlock.DISK_FULL in status.alarms:
             return -1
         return self.backend.quota.spare_disk_bytes(
             self._state(), self.backend.values.reusable_bytes

@@ -38,6 +38,8 @@ from coord.wal.snapshot_format import (
 
 READ_BYTES = 1024 * 1024
 _NAME = re.compile(r"(\d{20})-(\d{20})\.snapshot")
+# One sync of a large file would take so long that the disk would seem to have stalled.
+_SYNC_BYTES = 16 * 1024 * 1024
 
 
 class _NewFile:
@@ -49,12 +51,17 @@ class _NewFile:
         self.temporary = path + suffix
         self._file = create_file(fs, self.temporary)
         self._open = True
+        self._unsynced_bytes = 0
 
     def write(self, data: bytes) -> None:
         if not self._open:
             raise ValueError("the snapshot is closed")
         try:
             write_fully(self._file, self.temporary, data)
+            self._unsynced_bytes += len(data)
+            if self._unsynced_bytes >= _SYNC_BYTES:
+                self._unsynced_bytes = 0
+                sync_file(self._file, self.temporary)
         except StorageError:
             self.drop()
             raise

@@ -15,6 +15,7 @@ from chaos.sim.clock import NodeClock, SimClock
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 from chaos.sim.nodes.service import THE_PRODUCT, Service, SimBuild
+from chaos.sim.nodes.store_faults import StoreFaults
 from chaos.sim.plan import SimPlan
 from coord.core.batch import Applied
 from coord.replication.port import Member
@@ -90,6 +91,7 @@ class SimNode(ABC):
         self.watcher = watcher
         self.disk = SimDisk()
         self.sync_delay_s = 0.001
+        self.store_faults = StoreFaults(clock)
         self.run = 0
         self.alive = False
         self.stalled_until = 0.0
@@ -145,6 +147,7 @@ class SimNode(ABC):
         self.dies_at_send = None
         self.disk.free_bytes = None
         self.disk.fault = None
+        self.store_faults.until.clear()
         self.disk.crash_after(1 << 60)
 
     def guard(self, action: Callable[[], Any]) -> Any:

@@ -16,7 +16,7 @@ from chaos.sim.disk import SimDisk, SimulatedCrash
 from chaos.sim.nodes.base import DIRECTORY, Entry, NodeWatcher, SimNode, member_of
 from chaos.sim.nodes.scheduler import SimOutcome
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
-from chaos.sim.nodes.value_store import SimValueStore, StoreJobs
+from chaos.sim.nodes.value_store import STALL_STEP_S, SimValueStore, StoreJobs
 from chaos.sim.plan import SimPlan
 from coord.core.batch import Applied
 from coord.replication.host.boot import OpenStorage, open_storage
@@ -34,7 +34,7 @@ from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
 from coord.values.port import ValueStore
-from coord.wal import DiskFullError, SnapshotStore, VoteFile
+from coord.wal import DiskFullError, SnapshotMeta, SnapshotStore, SnapshotWriter, VoteFile
 from coord.wal.vote import COPY_BYTES
 
 SEGMENT_BYTES = 4096
@@ -42,6 +42,14 @@ DISK_RETRY_S = 0.2
 JOB_S = 0.0005
 LOG_MEMORY_BYTES = 24_000  # in runs with values
 SETTINGS = ReplicaSettings(snapshot_chunk_bytes=700, state_check_s=0.7)
+
+
+class _Replica(Replica):
+    """Applying takes no simulated time, so a long replay is a pause."""
+
+    def may_apply(self) -> bool:
+        node = cast("HardenedNode", self.context.ports)
+        return not node.store_faults.hits("long_replay") and super().may_apply()
 
 
 class HardenedNode(SimNode):
@@ -71,6 +79,8 @@ class HardenedNode(SimNode):
         )
         if plan.values or plan.large:
             self.settings = replace(self.settings, log_memory_bytes=LOG_MEMORY_BYTES)
+        if plan.profile in ("handover", "bad-stores"):
+            self.settings = replace(self.settings, replay_entries=0)
         self.value_store = SimValueStore(self.disk)
         self.dies_at_values: int | None = None  # after so many more answers with values
         self._storage: OpenStorage | None = None
@@ -106,21 +116,41 @@ class HardenedNode(SimNode):
         host = self.service.host
         store: ValueStore = self.value_store
         host.values.inventory.add_stored(store.keys())
-        host.values.attach(store, StoreJobs(self, store, lambda: self.sync_delay_s), self.fail)
+        hits = self.store_faults.hits
+        self._add_space_faults(storage.snapshots)
+        values = StoreJobs(self, store, lambda: self.sync_delay_s, lambda: hits("values_stall"))
+        snapshots = StoreJobs(
+            self, storage.snapshots, lambda: JOB_S, lambda: hits("snapshots_stall")
+        )
+        host.values.attach(store, values, self.fail)
         if storage.boot.snapshot is not None:
             restore(host, storage.snapshots, storage.boot.snapshot)
             self.watcher.node_restored(self, storage.boot.snapshot.index)
-        self.replica = Replica(
+        self.replica = _Replica(
             self.node_id,
             tuple(map(member_of, self.seeds)),
             self.settings,
             storage.boot,
             host,
             self,
-            StoreJobs(self, storage.snapshots, lambda: JOB_S),
+            snapshots,
             self._rng,
             self._levels,
         )
+        self.replica.health.watch("values", values.state, vital=True)
+        self.replica.health.watch("snapshots", snapshots.state)
+        self.replica.health.watch("history", self.store_faults.history)
+
+    def _add_space_faults(self, snapshots: SnapshotStore) -> None:
+        hits, begin = self.store_faults.hits, snapshots.begin
+
+        def begin_unless_full(meta: SnapshotMeta) -> SnapshotWriter:
+            if hits("snapshots_full"):
+                raise DiskFullError(DIRECTORY)
+            return begin(meta)
+
+        snapshots.begin = begin_unless_full  # type: ignore[method-assign]
+        self.value_store.is_full = lambda: hits("values_full")
 
     def _stop(self) -> None:
         self.replica = None
@@ -336,6 +366,9 @@ class HardenedNode(SimNode):
         self.later(delay_s, lambda: self.guard(lambda: self._sync(done)))
 
     def _sync(self, done: int) -> None:
+        if self.store_faults.hits("log_stalls"):
+            self.later(STALL_STEP_S, lambda: self.guard(lambda: self._sync(done)))
+            return
         assert self._storage is not None
         self._storage.writer.sync()
         self._writing = False

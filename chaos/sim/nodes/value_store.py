@@ -9,12 +9,14 @@ from typing import Any, Generic, TypeVar
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from chaos.sim.nodes.scheduler import NodeTime
 from coord.replication.errors import FatalReplicaError
+from coord.replication.raft.health import StoreState
 from coord.values import port
 from coord.values.errors import StoreReplacedError
 from coord.values.writer import ValueLimits
 from coord.wal import DiskFullError, SyncFailedError
 
 StoreT = TypeVar("StoreT")
+STALL_STEP_S = 0.05
 PATH = "/node/values"
 # Small, so that short runs reach every limit.
 LIMITS = ValueLimits(
@@ -27,6 +29,9 @@ LIMITS = ValueLimits(
     repair_s=0.5,
     garbage_bytes=4_000,
     collect_s=1.0,
+    scrub_start_s=1.0,
+    scrub_rest_s=2.0,
+    scrub_step_s=0.01,
 )
 
 
@@ -43,11 +48,12 @@ class SimValueStore:
         self.rows: dict[bytes, tuple[int, bytes]] = {}
         self.crash_in = ""
         self.crash_after_commit = False
+        self.is_full: Callable[[], bool] = lambda: False
         self._is_gone = False
 
     def write(self, values: Mapping[bytes, bytes]) -> None:
         size = sum(map(len, values.values()))
-        if self._disk.space_for(size) < size:
+        if self.is_full() or self._disk.space_for(size) < size:
             raise DiskFullError(PATH)
         rows = {key: (port.checksum(key, value), value) for key, value in values.items()}
         self._change("write", lambda: self.rows.update(rows))
@@ -100,9 +106,18 @@ class SimValueStore:
 
 
 class StoreJobs(Generic[StoreT]):
-    """A worker that runs jobs on a store one after another, each after `delay_s()`."""
+    """A worker that runs jobs on a store one after another, each after `delay_s()`. None
+    finishes while `stalls()`."""
 
-    def __init__(self, node: NodeTime, store: StoreT, delay_s: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        node: NodeTime,
+        store: StoreT,
+        delay_s: Callable[[], float],
+        stalls: Callable[[], bool],
+    ) -> None:
+        self._stalls = stalls
+        self._finished = 0
         self._node = node
         self._store = store
         self._delay_s = delay_s
@@ -113,8 +128,16 @@ class StoreJobs(Generic[StoreT]):
         if len(self._jobs) == 1:
             self._node.later(self._delay_s(), self._next)
 
+    def state(self) -> StoreState:
+        """Report for `Health.watch`."""
+        return StoreState(self._finished if self._jobs else None)
+
     def _next(self) -> None:
-        self._node.guard(self._carry_out)
+        if self._stalls():
+            self._node.later(STALL_STEP_S, self._next)
+        else:
+            self._finished += 1
+            self._node.guard(self._carry_out)
 
     def _carry_out(self) -> None:
         job, done = self._jobs[0]

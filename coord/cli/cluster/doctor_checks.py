@@ -36,6 +36,8 @@ _SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule
 
 _ALARM_ADVICE: Final = {
     "DISK_FULL": "Free disk space. The node resumes automatically.",
+    "DISK_STALLED": "Check the node's disk. Look for disk_unhealthy in its log.",
+    "DISK_FAILING": "Check the node's disk. Look for history.write_failed in its log.",
     "VALUES_MISSING": "Check the node's disk, and start any nodes that are down.",
     "VALUES_LOST": "Restore a backup, or delete the tasks, workflows or blobs that lost a value.",
     "SNAPSHOT_FAILED": "Look for replica_snapshot_failed in the node's log.",
@@ -251,6 +253,25 @@ def _disk_space(evidence: Evidence) -> Iterator[Result]:
         least = min(one.disk_free_bytes for one in disks)
         yield Result(Status.OK, f"at least {byte_count(least)} free on each node")
     yield from _unmeasured(evidence, "free space")
+
+
+def _values(evidence: Evidence) -> Iterator[Result]:
+    alarms = {one.id: one.alarms for one in evidence.reachable}
+    for one in evidence.measured:
+        if one.damaged_values:
+            remain = not {"VALUES_MISSING", "VALUES_LOST"}.isdisjoint(alarms.get(one.id, ()))
+            yield Result(
+                _grade(remain),
+                f"found {counted(one.damaged_values, 'damaged value')} since it started; "
+                + ("some are not repaired" if remain else "all that are in use are repaired"),
+                "Check the node's disk, and replace it if the damage recurs.",
+                one.id,
+            )
+    if nodes := evidence.measured:
+        early = ", ".join(one.id for one in nodes if one.disk_total_bytes and not one.value_scans)
+        note = f"; no complete scan yet on {early}" if early else ""
+        yield Result(Status.OK, f"no damage found{note}")
+    yield from _unmeasured(evidence, "stored values")
 
 
 def _clocks(evidence: Evidence) -> Iterator[Result]:
@@ -483,6 +504,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "alarms": _alarms,
     "disk-sync": _disk_sync,
     "disk-space": _disk_space,
+    "values": _values,
     "clocks": _clocks,
     "network": _network,
     "versions": _versions,

@@ -17,7 +17,6 @@ from coord.replication.settings import MEBIBYTE, ReplicaSettings
 
 STALL_S: Final = 2.0
 RECOVERED_S: Final = 300.0
-REPLAY_ENTRIES: Final = 1_000
 _REPLAY_BYTES: Final = 4 * MEBIBYTE
 
 
@@ -57,6 +56,7 @@ class Health:
         self._log = log
         self._engine = engine
         self._stall_s = max(STALL_S, 2 * settings.election.min_s)
+        self._replay_entries = settings.replay_entries
         self._replays_until = log.start_of_tail(_REPLAY_BYTES)
         self._watches: list[_Watch] = []
         self._reported_until = dict.fromkeys(Condition, -math.inf)
@@ -91,5 +91,5 @@ class Health:
         """A leader's own entries do not count as replay: that load would follow it to any node."""
         engine = self._engine
         end = engine.own_term_index if engine.role is Role.LEADER else self._log.last_index
-        ready_at = max(end - REPLAY_ENTRIES, min(end, self._replays_until))
+        ready_at = max(end - self._replay_entries, min(end, self._replays_until))
         return Condition.REPLAYING if engine.applied_index < ready_at else Condition.FIT

@@ -47,6 +47,7 @@ class DiagnosisService:
         backend = self._backend
         own = pb.NodeDiagnosis() if backend.inspect is None else await backend.inspect()
         own.id = backend.node_id
+        own.value_scans, own.damaged_values = backend.values.scans, backend.values.damaged
         return own
 
     async def _ask(self, member: Member) -> pb.NodeDiagnosis | None:

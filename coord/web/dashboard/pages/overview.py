@@ -21,6 +21,8 @@ _SEARCHED_TASKS: Final = 2_000
 _CERTIFICATE_WARNING_MS: Final = 14 * 86_400_000
 _ALARMS: Final = {
     "DISK_FULL": "its disk is full. Free some space",
+    "DISK_STALLED": "its disk does not respond. Check the disk",
+    "DISK_FAILING": "it cannot write its run history. Check its disk and its log",
     "SNAPSHOT_FAILED": "it cannot write a snapshot. Check its disk and its log",
     "LOG_TOO_LARGE": "its log keeps growing. Check why it writes no snapshot",
     "BACKUP_FAILED": "its last scheduled backup failed",

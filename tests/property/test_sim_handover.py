@@ -1,0 +1,72 @@
+"""Faults of single stores: leadership moves to a healthy node, and planted bugs are caught."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from chaos.sim.plan import LEADER, STORES, make_plan
+from chaos.sim.runner import run_one
+from coord.replication.raft.following import Following
+from coord.replication.raft.health import Condition, Health
+from coord.values.scrub import Scrub
+from tests.support.sim import run_seed, told
+
+ALL = ("n1", "n2", "n3")
+DISKS = [
+    pytest.param(kind, marks=pytest.mark.slow if kind == "values_full" else pytest.mark.long)
+    for kind in STORES
+    if kind != "long_replay"
+]
+
+
+def failure(kind: str, nodes: tuple[str, ...] = (LEADER,), seed: int = 0) -> str:
+    plan = make_plan(seed, profile="handover")
+    fault = replace(plan.faults[0], kind=kind, nodes=nodes)
+    return run_one(replace(plan, faults=(fault,))).failure or ""
+
+
+@pytest.mark.parametrize("kind", DISKS)
+def test_a_leader_hands_over_unless_its_store_is_not_watched(
+    kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert failure(kind) == ""
+    fault_of = Health._fault_of
+    monkeypatch.setattr(
+        Health,
+        "_fault_of",
+        lambda self, watch, now: (
+            None if kind.startswith(watch.name) else fault_of(self, watch, now)
+        ),
+    )
+    assert "still leads" in failure(kind)
+
+
+@pytest.mark.long
+def test_a_replaying_leader_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert not any(failure("long_replay", seed=seed) for seed in range(4))
+    monkeypatch.setattr(Health, "_without_faults", lambda self: Condition.FIT)
+    assert any("still leads" in failure("long_replay", seed=seed) for seed in range(10))
+
+
+@pytest.mark.long
+def test_leadership_that_circles_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert [failure(kind, ALL) for kind in STORES] == [""] * len(STORES)
+    monkeypatch.setattr(Following, "_add_condition", lambda self, reply: None)
+    assert "leadership returned" in failure("history_fails", ALL)
+
+
+@pytest.mark.long
+def test_damage_that_no_scan_finds_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert failure("damage_value") == ""
+    monkeypatch.setattr(Scrub, "tick", lambda self, now: None)
+    assert "has not repaired" in failure("damage_value")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("profile", ["handover", "bad-stores"])
+@pytest.mark.parametrize("seed", range(10))
+def test_random_faults_of_stores(profile: str, seed: int) -> None:
+    report = run_seed(seed, profile=profile, nodes=5 if seed % 3 == 0 else 3)
+    assert report.failure is None, told(report)
