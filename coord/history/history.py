@@ -21,7 +21,7 @@ from coord.history.values import HeldValues
 from coord.runtime import errors
 from coord.runtime.parts import Part
 from coord.runtime.state_machine import ReplicatedStateMachine
-from coord.wal.disk_thread import DiskThread
+from coord.values.disk_thread import DiskThread
 
 T = TypeVar("T")
 

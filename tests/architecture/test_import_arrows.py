@@ -202,6 +202,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "chaos.handlers": ("agentnode", "coord.client"),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
     "chaos.nodes": (
+        "coord.history",
         "coord.values",
         "coord.wal",
         "coord.node",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -10,6 +11,7 @@ from chaos.sim.plan import LEADER, STORES, make_plan
 from chaos.sim.runner import run_one
 from coord.replication.raft.following import Following
 from coord.replication.raft.health import Condition, Health
+from coord.replication.raft.leader_transfer import LeadershipTransfer
 from coord.values.scrub import Scrub
 from tests.support.sim import run_seed, told
 
@@ -32,14 +34,14 @@ def test_a_leader_hands_over_unless_its_store_is_not_watched(
     kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert failure(kind) == ""
+    monkeypatch.setattr(LeadershipTransfer, "others_keep_more", lambda self: False)
     fault_of = Health._fault_of
-    monkeypatch.setattr(
-        Health,
-        "_fault_of",
-        lambda self, watch, now: (
-            None if kind.startswith(watch.name) else fault_of(self, watch, now)
-        ),
-    )
+
+    def overlooking(self: Health, watch: Any, now: float) -> object:
+        fault = fault_of(self, watch, now)
+        return None if kind.startswith(watch.name) else fault
+
+    monkeypatch.setattr(Health, "_fault_of", overlooking)
     assert "still leads" in failure(kind)
 
 

@@ -80,7 +80,7 @@ class HardenedNode(SimNode):
         if plan.values or plan.large:
             self.settings = replace(self.settings, log_memory_bytes=LOG_MEMORY_BYTES)
         if plan.profile in ("handover", "bad-stores"):
-            self.settings = replace(self.settings, replay_entries=0)
+            self.settings = replace(self.settings, replay_entries=10)
         self.value_store = SimValueStore(self.disk)
         self.dies_at_values: int | None = None  # after so many more answers with values
         self._storage: OpenStorage | None = None

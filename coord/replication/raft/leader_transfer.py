@@ -69,7 +69,10 @@ class LeadershipTransfer:
         Otherwise a transfer would not help: writes would stop under another leader as well, and so
         would reads until that leader's first entry is committed."""
         last = self._log.last_index
-        voters = self._electorate.voting_peers
+        conditions = self._context.account.current().conditions
+        voters = [
+            p for p in self._electorate.voting_peers if conditions.get(p, 0) < Condition.BLOCKED
+        ]
         keep = [peer for peer in voters if self._engine.match_index(peer) == last]
         enough = len(keep) >= self._electorate.quorum
         return enough and self._log.synced_index < last and self._pending is None

@@ -22,8 +22,8 @@ from typing import Any, Generic, TypeVar
 from coord.histogram import Histogram
 from coord.replication.storage.operations import LogWriter, Numbered
 from coord.replication.storage.writes import WriteOp
+from coord.values.disk_thread import DiskThread
 from coord.wal import DiskFullError
-from coord.wal.disk_thread import DiskThread
 
 DISK_RETRY_S = 0.25
 StoreT = TypeVar("StoreT")

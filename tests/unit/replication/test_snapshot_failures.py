@@ -174,9 +174,11 @@ def test_a_full_disk_is_tried_again_soon() -> None:
         world.work(10.0)
     assert world.disk.paths() == []
     assert 10 < world.attempts < 25
+    assert alarms_of(world.replica) == ("DISK_FULL", "SNAPSHOT_FAILED")
     world.disk.free_bytes = None
     world.work(30.0)
     assert world.replica.snapshots.latest is not None
+    world.replica.tick()
     assert alarms_of(world.replica) == ()
 
 
