@@ -4,7 +4,7 @@ handlers and commit each result once."""
 from typing import TYPE_CHECKING
 
 # This comes first: the way in which gRPC waits for the network has to be chosen before the import.
-import agentnode.command  # noqa: F401
+import agentnode.command
 from agentnode.base.durations import days, hours, minutes, permille, seconds
 from agentnode.config import WorkerConfig
 from agentnode.errors import (
@@ -117,3 +117,4 @@ __all__ = [
 if not TYPE_CHECKING:  # type checkers would accept every name
     __getattr__ = former_names(__name__)
 del TYPE_CHECKING, former_names
+agentnode.command.importing.close()

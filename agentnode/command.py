@@ -5,10 +5,17 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import PurePath
 
 from coord.node.grpc_io import poll_in_place
+from coord.terminal.imports import without_collections
+
+_HELPERS = ("agentnode.runners.process_main", "agentnode.worker.lease_keeper")
+
+importing = ExitStack()
+"""The settings that last until the package is imported. Its `__init__` closes this."""
 
 
 def is_command(arguments: Sequence[str]) -> bool:
@@ -21,3 +28,5 @@ def is_command(arguments: Sequence[str]) -> bool:
 
 if is_command(sys.orig_argv):
     poll_in_place()
+if is_command(sys.orig_argv) or any(("-m", one) in pairwise(sys.orig_argv) for one in _HELPERS):
+    importing.enter_context(without_collections())

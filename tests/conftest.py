@@ -18,6 +18,8 @@ from coord.terminal.interrupts import take_interrupts
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
+# Every node and worker would read the metadata of all installed packages, in search of plugins.
+os.environ["PYDANTIC_DISABLE_PLUGINS"] = "__all__"
 gc.set_threshold(20_000)  # the default of 700 costs the suite several percent of its time
 take_interrupts()  # also when the suite is a background job; its children inherit it
 

@@ -41,7 +41,9 @@ class StateView:
         self._meta: Row = _meta_row(state)
         self._meta_pending = True
         self._budget = budget = ViewBudget(max_held_bytes)
-        self._views: list[View[Any, Any]] = [table.freeze(budget) for table in state.tables()]
+        self._views: list[View[Any, Any]] = [
+            table.freeze(budget) for table in state.tables() if table.size
+        ]
 
     @property
     def held_bytes(self) -> int:

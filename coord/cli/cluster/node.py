@@ -12,6 +12,7 @@ from coord.cli.output import note, pairs
 from coord.cli.remote import is_endpoint
 from coord.cli.values import text_argument
 from coord.terminal.help import PlainCommand
+from coord.terminal.imports import without_collections
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import whole
 
@@ -108,9 +109,10 @@ def serve(
     Options override environment variables (COORD_NODE_ID, ...), which override the configuration
     file. All configuration errors are reported before the node starts."""
     require_posix("coord serve")
-    from coord.node.config import ConfigError, load_config
-    from coord.node.serve import run
-    from coord.provision.configuration import CONFIGURATION_FILE
+    with without_collections():
+        from coord.node.config import ConfigError, load_config
+        from coord.node.serve import run
+        from coord.provision.configuration import CONFIGURATION_FILE
 
     take_interrupts()
     home = None if config is not None or data_dir is None else Path(data_dir) / CONFIGURATION_FILE

@@ -12,6 +12,7 @@ import typer
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note
 from coord.cli.remote import Remote, is_endpoint, remote
+from coord.terminal.imports import without_collections
 from coord.terminal.options import whole
 from coord.web.settings import DEFAULT_LISTEN, WebSettings
 
@@ -87,7 +88,8 @@ async def web(
     Every request acts with its caller's credentials. Credentials given to this command are only
     used to verify the cluster's certificates."""
     require_posix("coord web")
-    from coord.web import serve, tls
+    with without_collections():
+        from coord.web import serve, tls
 
     _check_options(listen, tls_cert, tls_key, log_format)
     trust, given = tls.ClusterTrust(cli.origin, ca), cli.origin.read()

@@ -150,7 +150,9 @@ def test_the_command_chooses_how_grpc_waits_unless_the_user_has(
     given: str | None, here: Path
 ) -> None:
     (here / "says.py").write_text(
-        "import os, sys\nprint(os.environ.get('GRPC_EXPERIMENTS'))\nsys.exit(1)\n"
+        "import gc, os, sys\n"
+        "assert gc.isenabled() and gc.get_freeze_count() > 10_000\n"
+        "print(os.environ.get('GRPC_EXPERIMENTS'))\nsys.exit(1)\n"
     )
     env = {key: value for key, value in os.environ.items() if key != grpc_io.VARIABLE}
     if given is not None:
