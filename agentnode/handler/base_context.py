@@ -64,8 +64,8 @@ class BaseContext:
 
     def _read(self, attribute: str, value: _T, usual: object = None) -> _T:
         """Return a value that is specific to this run, unless it is the `usual` one."""
-        if value != usual:
-            self._run.note_read(attribute)
+        if self._run.reads is not None and value != usual:
+            self._run.reads.note(attribute)
         return value
 
     @cached_property

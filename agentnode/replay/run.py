@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import re
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import cached_property, partial
@@ -47,13 +46,14 @@ from agentnode.replay.checkpoints.loops import current_loop_call
 from agentnode.replay.checkpoints.rounds import DROPPED_OUTPUT, STALE_ROUND, Rounds
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
-from agentnode.replay.history import CONTEXT_READ, History, drop_entry, failure_id
+from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
+from agentnode.replay.reads import Reads
 from agentnode.replay.reused_keys import ReusedKeys
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
@@ -94,6 +94,7 @@ class Run:
         self.history = History()
         self.journal = Journal(held, services.journal)
         self.keys = IdempotencyKeys(held.claim, self.history)
+        self.reads = Reads(held, services, self.journal) if held.claim.feeds_cache else None
         self.output: DurableOutput | None = None
         self._describer = Describer()
         self.branches = Branches(self._describer)
@@ -110,7 +111,6 @@ class Run:
         self._broken: ReplayError | None = None
         self._escaped: BaseException | None = None
         self.has_ended = False
-        self._read: JournalWrite | None = None  # see `note_read`
         self._warned: set[str] = set()
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
@@ -226,8 +226,8 @@ class Run:
             if broken is not None:
                 give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
                 outcome = from_exception(broken, ())
-            if self.held.claim.feeds_cache:
-                outcome = await self._confirm_read(outcome)
+            if self.reads is not None:
+                outcome = await self.reads.confirm(outcome)
             if self.output is not None:
                 outcome = await self.output.finish(outcome)
             if broken is not None:
@@ -246,37 +246,6 @@ class Run:
             self.branches.close()
             self._raised.clear()
             self._escaped = None
-
-    def note_read(self, attribute: str) -> None:
-        """Record that the handler has read something that differs between runs with equal
-        arguments, so that no result that depends on it is cached. The entry still counts when a
-        later attempt replays the step that read it. Any thread may call this."""
-        if not self.held.claim.feeds_cache or self._read is not None or self.has_ended:
-            return
-        self._read = JournalWrite(JournalState.STEP, CONTEXT_READ + attribute, b"null")
-        submit = partial(self.journal.submit, [self._read], lambda _: None)
-        if threading.get_ident() == self.services.loop_thread:
-            submit()
-        else:
-            with contextlib.suppress(RuntimeError):  # the worker has ended
-                self.services.loop.call_soon_threadsafe(submit)
-
-    async def _confirm_read(self, outcome: Outcome) -> Outcome:
-        """Store the note before the outcome. Handlers often log their task ID, so that counts only
-        if it appears in the result."""
-        item, claim = self._read, self.held.claim
-        if item is None and isinstance(outcome, Done):
-            parts = outcome.result, outcome.commit.SerializeToString() if outcome.commit else b""
-            if any(re.search(claim.task_id.encode() + rb"(?!\d)", part) for part in parts):
-                item = JournalWrite(JournalState.STEP, CONTEXT_READ + "task_id", b"null")
-        try:
-            if item is not None:
-                await self.journal.write_in_order(item)
-        except (Exception, TaskCancelledError) as error:
-            if isinstance(outcome, Done):
-                give_up_locks(outcome.locks)
-                return from_exception(error, ())
-        return outcome
 
     async def _drop_failures(self) -> None:
         keys = [] if self._escaped is None else self._failures_in(self._escaped)

@@ -10,6 +10,7 @@ import pytest
 
 from agentnode import Agent, Context, Result, TaskContext, gather, hours, wait_for
 from agentnode.errors import WaitTimeoutError
+from coord.client import WorkflowState
 from tests.support.deployments import check_state, checked_cluster
 
 
@@ -113,18 +114,20 @@ async def test_children_that_are_not_awaited_or_take_signals(cluster) -> None:
 
     @agent.workflow()
     def gated():
-        return slow.node().after(wait_for("go", timeout_ms=1_000))
+        return slow.node().after(wait_for("go"))
 
     @agent.task(cache_ms=hours(1))
     async def parent(ctx: Context, how: str) -> None:
-        with contextlib.suppress(Exception):
-            if how in {"plain", "gated"}:
-                await ctx.call(plain if how == "plain" else gated)
-            else:
-                await (ctx.start(slow) if how == "start" else slow.submit())
+        if how in {"plain", "gated"}:
+            await ctx.call(plain if how == "plain" else gated)
+        else:
+            await (ctx.start(slow) if how == "start" else slow.submit())
 
     cluster.work(agent)
     handles = await parent.map(["plain", "gated", "start", "submit"])
+    await cluster.advance(10)
+    (waiting,) = await cluster.client.workflows.list(state=WorkflowState.RUNNING)
+    await cluster.client.workflows.signal(waiting.workflow_id, "go")
     await gather(*handles)
     reasons = [(await one.info()).not_cached.split()[1:2] for one in handles]
     assert reasons == [[], ["waited"], ["started"], ["started"]]
