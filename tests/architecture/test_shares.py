@@ -1,0 +1,65 @@
+"""The shares of CI together run every test, and each of them runs the compatibility tests."""
+
+from __future__ import annotations
+
+import re
+from argparse import ArgumentTypeError
+from fnmatch import fnmatchcase
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from tests.support import shares
+
+ROOT = Path(__file__).resolve().parents[2]
+FAMILY = [f"tests/property/test_sim_catches.py::test_bug[{number}]" for number in range(12)]
+
+
+def selected(
+    test_ids: list[str], share: int | None, marker: str = "slow", long: bool = False
+) -> list[str]:
+    items = [Mock(nodeid=one, get_closest_marker={marker: True}.get) for one in test_ids]
+    config = Mock(getoption={"--share": share, "--long": long}.get)
+    shares.pytest_collection_modifyitems(config, items)
+    return [item.nodeid for item in items]
+
+
+def test_the_shares_divide_a_family_evenly() -> None:
+    runs = [selected(FAMILY, share) for share in range(shares.SHARES)]
+    assert sorted(one for run in runs for one in run) == sorted(FAMILY)
+    assert {len(run) for run in runs} == {len(FAMILY) // shares.SHARES}
+
+
+def test_a_file_has_the_same_share_when_it_runs_alone() -> None:
+    together = selected(["tests/unit/chaos/test_broken.py::test_one", *FAMILY], 1)
+    assert [one for one in together if one in FAMILY] == selected(FAMILY, 1)
+
+
+def test_only_listed_slow_tests_rotate_and_only_on_request() -> None:
+    assert selected(FAMILY, None) == FAMILY
+    assert selected(FAMILY, 0, long=True) == FAMILY
+    assert selected(FAMILY, 0, marker="integration") == FAMILY
+    assert not shares.assign_shares(["tests/e2e/test_tour.py::test_one"])
+
+
+def test_compatibility_tests_never_rotate(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shares, "BY_TEST", ("*",))
+    files = ("compat/test_upgrade", "golden/test_files", "adapters/test_released_adapters")
+    test_ids = [f"tests/{file}.py::test_one" for file in files]
+    assert list(shares.assign_shares([*test_ids, *FAMILY])) == FAMILY
+
+
+def test_a_commit_chooses_its_share() -> None:
+    assert [shares.share_of_commit(one) for one in ("0", "3", "534b", "534b3cde")] == [0, 3, 1, 1]
+    with pytest.raises(ArgumentTypeError, match="expected a commit hash"):
+        shares.share_of_commit("HEAD")
+
+
+@pytest.mark.parametrize("pattern", [*shares.BY_TEST, *(f"{one}::*" for one in shares.BY_FILE)])
+def test_every_family_exists(pattern: str) -> None:
+    assert any(
+        fnmatchcase(f"{path.relative_to(ROOT).as_posix()}::{name}", pattern)
+        for path in (ROOT / pattern).parent.glob("test_*.py")
+        for name in re.findall(r"def (test_\w+)", path.read_text(encoding="utf-8"))
+    )

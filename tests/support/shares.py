@@ -1,0 +1,112 @@
+"""A pytest plugin that runs one share of the expensive test families: `--share COMMIT`.
+
+Only `slow` tests rotate. Without the option, or with `--long`, all of them run."""
+
+from __future__ import annotations
+
+import re
+from argparse import ArgumentTypeError
+from collections import Counter
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+from zlib import crc32
+
+import pytest
+
+SHARES = 4
+
+# Patterns of test ids, without parameters. The matching tests of a file take turns.
+BY_TEST = (
+    # Planted bugs, which test the checkers
+    "tests/property/*_is_caught",
+    "tests/property/*_catches_a_*",
+    "tests/property/test_sim_catches.py::*",
+    "tests/property/test_sim_stock.py::*",
+    "tests/unit/chaos/test_broken.py::*",
+    "tests/adapters/support_desk/test_load_test.py::test_a_planted_bug_fails_the_run",
+    # More seeds and variants of one check
+    "tests/property/test_core_model.py::*",
+    "tests/property/test_order_model.py::*",
+    "tests/property/test_sim_hardened.py::*",
+    "tests/property/test_sim_toy_domain.py::*",
+    "tests/unit/chaos/test_sim_*",
+    "tests/unit/core/test_explain_agrees.py::*",
+    "tests/unit/core/test_workflow_values.py::*",
+    "tests/unit/wal/test_crash.py::*",
+    # Variants that each start processes
+    "tests/e2e/test_node_faults_config.py::*",
+    "tests/e2e/test_node_faults_directory.py::*",
+    "tests/e2e/test_node_faults_disk_full.py::*",
+    "tests/integration/test_agentnode_keeper.py::*",
+    "tests/integration/test_agentnode_processes.py::*",
+    "tests/integration/test_agentnode_sdk.py::*",
+    "tests/integration/test_lost_worker.py::*",
+)
+# Tests of development tools. Those of one file share a cluster, so whole files take turns.
+BY_FILE = (
+    "tests/e2e/test_chaos_machines.py",
+    "tests/e2e/test_chaos_nemeses.py",
+    "tests/e2e/test_chaos_netns.py",
+    "tests/e2e/test_chaos_stock.py",
+    "tests/e2e/test_cluster_script.py",
+)
+# Compatibility with released programs and data is tested in every run.
+_ALWAYS = re.compile(r"^tests/(compat|golden)/|test_released_|AtLevel\d")
+
+
+def share_of_commit(commit: str) -> int:
+    """Return the share for a commit hash. An abbreviated hash gives the same one."""
+    if not re.fullmatch(r"[0-9a-fA-F]+", commit):
+        raise ArgumentTypeError(f"expected a commit hash or 0 to {SHARES - 1}, got {commit!r}")
+    return int(commit[0], 16) % SHARES
+
+
+def assign_shares(test_ids: Iterable[str]) -> dict[str, int]:
+    """Return the share of each rotating test. It depends only on the tests of the same file."""
+    shares: dict[str, int] = {}
+    seen: Counter[str] = Counter()
+    for test_id in test_ids:
+        file, function = test_id.partition("::")[0], test_id.partition("[")[0]
+        if _ALWAYS.search(test_id):
+            continue
+        if file in BY_FILE:
+            shares[test_id] = BY_FILE.index(file) % SHARES
+        elif any(fnmatchcase(function, pattern) for pattern in BY_TEST):
+            shares[test_id] = (crc32(file.encode()) + seen[file]) % SHARES
+            seen[file] += 1
+    return shares
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--share",
+        type=share_of_commit,
+        metavar="COMMIT",
+        help=f"run one of {SHARES} shares of the expensive families, by commit hash or number",
+    )
+
+
+def _chosen(config: pytest.Config) -> int | None:
+    return None if config.getoption("--long") else config.getoption("--share")
+
+
+@pytest.hookimpl(tryfirst=True)  # before -k and -m, which must not shift the turns
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    chosen = _chosen(config)
+    if chosen is None:
+        return
+    shares = assign_shares(
+        item.nodeid
+        for item in items
+        if item.get_closest_marker("slow") and not item.get_closest_marker("long")
+    )
+    others = {test_id for test_id, share in shares.items() if share != chosen}
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid in others])
+    items[:] = [item for item in items if item.nodeid not in others]
+
+
+def pytest_terminal_summary(
+    terminalreporter: pytest.TerminalReporter, config: pytest.Config
+) -> None:
+    if (chosen := _chosen(config)) is not None:
+        terminalreporter.line(f"ran 1/{SHARES} of the expensive families: --share={chosen}")
