@@ -17,10 +17,19 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import NO_UPLOAD, OUTCOME, attach, find_upload, uploader, use_up
+from coord.core.boards.history import HISTORY_LEVEL
 from coord.core.boards.scopes import WRITES, find_scope, scope_subject, validate_scope
-from coord.core.boards.state import BoardTables, check, make_tables, rebuild, tables_size
-from coord.core.boards.store import Author, BoardStore, Scope, entry_size
+from coord.core.boards.state import (
+    BoardTables,
+    board_tables,
+    check,
+    make_tables,
+    rebuild,
+    tables_size,
+)
+from coord.core.boards.store import ALL_KEYS, ENTRY_US, Author, Scope, entry_size
 from coord.core.boards.watches import WATCH, remove_left_watches, wake
+from coord.core.boards.writers import record_write
 from coord.core.domain import Chore, CommandSpec, Domain
 from coord.core.journal.calls import (
     JournalCall,
@@ -94,7 +103,12 @@ def _is_of_task(state: State, namespace: str, command: WriteBoard) -> bool:
 
 
 def _cost(state: State, namespace: str, command: WriteBoard) -> int:
-    return _WRITE_US
+    if not command.clear or not command.workflow_id or state.level < HISTORY_LEVEL:
+        return _WRITE_US
+    tables = board_tables(state)
+    scope = find_scope(tables, namespace, "", command.workflow_id)
+    board = None if isinstance(scope, Rejected) else tables.store.boards.get(scope)
+    return _WRITE_US + (0 if board is None else 3 * board.keys * ENTRY_US)
 
 
 def _settle(ctx: Context, tables: BoardTables, command: WriteBoard) -> None:
@@ -152,6 +166,7 @@ def _apply(
     if command.clear:
         existed = scope in store.boards
         if existed:
+            record_write(ctx, tables, scope, ALL_KEYS, task, False)
             store.drop(ctx, scope)
         return BoardWritten(True, 0, existed)
     version = store.version(scope, command.key)
@@ -159,6 +174,7 @@ def _apply(
         return BoardWritten(False, version, version > 0)
     if command.delete:
         if version:
+            record_write(ctx, tables, scope, command.key, task, False)
             store.delete(ctx, scope, command.key)
         return BoardWritten(True, 0, version > 0)
     upload = find_upload(ctx, tables.tasks.blobs, command.value)
@@ -169,6 +185,7 @@ def _apply(
     refused = _check_room(ctx, tables, scope, command.key, size, upload != NO_UPLOAD)
     if refused is not None:
         return refused
+    record_write(ctx, tables, scope, command.key, task, command.expected_version is not None)
     return BoardWritten(
         True, store.put(ctx, scope, command.key, value, upload, author), version > 0
     )
@@ -207,8 +224,8 @@ WRITE: Final = CommandSpec(
 
 
 def _has_work(tables: BoardTables) -> bool:
-    store: BoardStore = tables.store
-    if store.wakeups.size or store.dropped.size:
+    store = tables.store
+    if store.wakeups.size or store.dropped.size or store.purged.size:
         return True
     return store.watches.size > 0 and len(store.left_watchers) > 0
 

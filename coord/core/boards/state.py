@@ -10,6 +10,7 @@ from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
+from coord.core.boards.history import BoardsWithHistory, writes_size
 from coord.core.boards.store import (
     BOARD_BYTES,
     BOARDS_LEVEL,
@@ -34,11 +35,11 @@ class BoardTables:
         self.flows = flows
         self.journals: JournalTables = flows.journals
         self.tasks: TaskTables = flows.tasks
-        self.store = BoardStore(self.tasks.blobs, self.tasks.other_bytes)
+        self.store = BoardsWithHistory(self.tasks.blobs, self.tasks.other_bytes)
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return self.store.tables()
+        return [*self.store.tables(), self.store.history, self.store.purged]
 
     def is_unfinished(self, serial: int) -> bool:
         """Return whether a task with this serial has yet to finish."""
@@ -59,7 +60,7 @@ def board_tables(state: State) -> BoardTables:
     return tables
 
 
-def board_store(state: State) -> BoardStore:
+def board_store(state: State) -> BoardsWithHistory:
     """Return the boards of a state."""
     return board_tables(state).store
 
@@ -96,6 +97,10 @@ def rebuild(ctx: Context, tables: BoardTables) -> None:
         namespace, board = owners[serial]
         store.count(namespace, board, key, entry, 1)
         ctx.refs.restored(namespace, entry.value)
+    for at, writes in store.history.items():
+        store.index(at, writes)
+        if writes.entry is not None:
+            ctx.refs.restored(writes.namespace, writes.entry.value)
     store.watching = _watching(store)
     for serial in store.watching:
         if not tables.is_unfinished(serial):
@@ -118,9 +123,12 @@ def check(state: State) -> None:
     left = [serial for serial in sorted(store.watching) if not tables.is_unfinished(serial)]
     invariant(list(store.left_watchers) == left, "watches go with their tasks", left)
     _check_wakeups(store)
+    for serial in store.summaries:
+        is_owned = serial in tables.flows.workflows or serial in store.purged
+        invariant(is_owned, "a board's history goes with its workflow", serial)
 
 
-def _check_entries(state: State, store: BoardStore) -> None:
+def _check_entries(state: State, store: BoardsWithHistory) -> None:
     owners = _owners(store)
     keys: Counter[int] = Counter()
     sizes: Counter[int] = Counter()
@@ -133,13 +141,17 @@ def _check_entries(state: State, store: BoardStore) -> None:
         keys[serial] += 1
         sizes[serial] += size
         bytes_in[owners[serial][0]] += size
+    for at, writes in store.history.items():
+        bytes_in[writes.namespace] += writes_size(at, writes)
+        if writes.entry is not None and writes.entry.content:
+            contents[writes.entry.content] += 1
     for namespace, size in bytes_in.items():
         usage = state.task_tables.other_bytes.get(namespace, 0)
         invariant(usage >= size, "entries count for their namespace", namespace)
     for content, count in contents.items():
         borrowed = state.task_tables.blobs.borrowed.get(content, 0)
         invariant(borrowed >= count, "large values keep their blobs", content)
-    invariant(store.size == sum(sizes.values()), "size of the entries", store.size)
+    invariant(store.size == sum(bytes_in.values()), "size of the entries", store.size)
     for serial, (_, board) in owners.items():
         invariant(0 < keys[serial] <= state.limits.max_board_keys, "a board has keys", serial)
         if board is not None:

@@ -222,20 +222,18 @@ class BoardStore:
         board = self.of_workflow(namespace, workflow)
         return 0 if board is None else board.keys * ENTRY_US
 
-    def copy(self, ctx: Context, original: int, workflow: int) -> None:
-        """Give a new workflow the entries of another, with their versions and authors."""
-        source = self.boards[ctx.namespace, original, ""]
-        board = Board(ctx.next_revision(), source.mod_revision, source.written_wall_ms)
+    def _create(
+        self, ctx: Context, workflow: int, entries: dict[str, Entry], source: Board | None
+    ) -> None:
+        """Give a new workflow entries of another board, with their versions and authors."""
+        board = Board(ctx.next_revision(), ctx.revision, ctx.wall_ms)
+        if source is not None:
+            board.mod_revision, board.written_wall_ms = source.mod_revision, source.written_wall_ms
         self.boards.insert((ctx.namespace, workflow, ""), board)
-        for at in self.keys_of(source.serial, source.keys):
-            entry = self.entries[at]
+        for key, entry in entries.items():
             ctx.refs.hold(ctx.namespace, entry.value)
-            self.entries.insert((board.serial, at[1]), entry)
-            self.count(ctx.namespace, board, at[1], entry, 1)
-
-    def has_dropped(self) -> bool:
-        """Return whether `collect` has work."""
-        return self.dropped.size > 0
+            self.entries.insert((board.serial, key), entry)
+            self.count(ctx.namespace, board, key, entry, 1)
 
     def collect(self, ctx: Context, at_most: int) -> int:
         """Remove the next entries of dropped boards, and return their number."""
@@ -255,12 +253,15 @@ class BoardStore:
         if board is not None:
             board.keys += change
             board.size += size
+        self._account(namespace, size)
+        if one.content:
+            self._blobs.borrow(one.content, change)
+
+    def _account(self, namespace: str, size: int) -> None:
         self.size += size
         self._bytes_in[namespace] = self._bytes_in.get(namespace, 0) + size
         if not self._bytes_in[namespace]:
             del self._bytes_in[namespace]
-        if one.content:
-            self._blobs.borrow(one.content, change)
 
     def _release(
         self, ctx: Context, namespace: str, board: Board | None, key: str, entry: Entry

@@ -4,12 +4,20 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Protocol
+from collections.abc import Container
+from typing import Any, Final, NamedTuple, Protocol
 
 from coord.core.base.context import Context
 
 BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
 BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`
+
+
+class BoardConflict(NamedTuple):
+    """Why a fork cannot get its board. `why` selects the message of `bad_fork`."""
+
+    why: str
+    key: str
 
 
 class Boards(Protocol):
@@ -34,7 +42,7 @@ class Boards(Protocol):
         ...
 
     def entry_bytes(self, namespace: str, workflow: int) -> int:
-        """Return the bytes of the entries on a workflow's board; 0 only if it has none."""
+        """Return the bytes of a workflow's board and its history; 0 only if it has neither."""
         ...
 
     def total_bytes(self, namespace: str, workflow: int) -> int:
@@ -45,8 +53,14 @@ class Boards(Protocol):
         """Return the cost of copying a workflow's board."""
         ...
 
-    def copy(self, ctx: Context, original: int, workflow: int) -> None:
-        """Give a new workflow the entries of another, which must have some."""
+    def check_copy(
+        self, namespace: str, workflow: int, inherited: Container[str]
+    ) -> BoardConflict | None:
+        """Return why a fork that inherits these nodes cannot get its board, or None."""
+        ...
+
+    def copy(self, ctx: Context, original: int, workflow: int, inherited: Container[str]) -> None:
+        """Give a fork the board of its source, without the writes of the nodes that run again."""
         ...
 
     def workflow_purged(self, ctx: Context, namespace: str, workflow: int) -> None:

@@ -239,7 +239,17 @@ _INSTEAD: Final[dict[str, str]] = {
     Obstacle.COMPENSATED: "{} starts a new run, which repeats the compensated nodes",
     Obstacle.TOO_LARGE: "start a new workflow",
 }
+_SET_KEY: Final = (
+    "; fork from an earlier node, or first give the key the value that the fork should start with:"
+    " `coord board set --workflow {3!a} {2!a} VALUE`"
+)
 _FORKS: Final = {
+    "board_mixed": "a node that would run again wrote board key {2!a}, and an update that the fork"
+    " would inherit is based on that value" + _SET_KEY,
+    "board_lost": "the value that board key {2!a} had before node {0!a} is no longer stored"
+    + _SET_KEY,
+    "board_full": "its board has outgrown its history, so the writes of the nodes that would run"
+    " again cannot be undone; retry the failed nodes, or start a new workflow",
     "added": "node {0!a} was added by a task; fork from the node that added it with {1}",
     "child": "node {0!a} belongs to a child workflow; fork from the child's node with {1}",
     "removed": "the new definition has no node {0!a}",
@@ -332,7 +342,8 @@ def not_resumable_text(values: Values) -> str:
 def _bad_fork(values: Values) -> str:
     name, node = values["workflow"], values["node"]
     instead = command("fork", name, values["instead"])
-    return f"workflow {name!a} cannot be forked: {_FORKS[values['why']].format(node, instead)}"
+    why = _FORKS[values["why"]].format(node, instead, values["instead"], name)
+    return f"workflow {name!a} cannot be forked: {why}"
 
 
 def _node_not_open(values: Values) -> str:

@@ -213,6 +213,8 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     inherited = _inherit(tables, source, graph, later)
     if isinstance(inherited, Rejected):
         return inherited
+    if conflict := tables.tasks.boards.check_copy(ctx.namespace, source.serial, inherited):
+        return bad_fork(source, conflict.why, command.node, conflict.key)
     put_at_hand(ctx, command.values)
     keys = keys_for(ctx, tables, wanted, source.parts or source.input, 0)
     if isinstance(keys, Rejected):
@@ -235,7 +237,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     pass_on(tables.tasks.blobs, source.serial, fork.serial, (fork.input, fork.parts, inherited))
     _copy_signals(ctx, tables, source, fork, inherited)
     if board_bytes:
-        tables.tasks.boards.copy(ctx, source.serial, fork.serial)
+        tables.tasks.boards.copy(ctx, source.serial, fork.serial, inherited)
     promise_tasks(tables, fork, tasks)
     _take_over_key(ctx, tables, source, fork)
     ctx.steps_left -= len(inherited)

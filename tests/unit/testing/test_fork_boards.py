@@ -1,0 +1,112 @@
+"""A fork of a workflow gets the board without the writes of the nodes that run again."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import Any
+
+import pytest
+
+from agentnode import Agent, Context, Node
+from coord.client import FailedPreconditionError
+from coord.core.boards import history
+from coord.core.boards.state import board_store
+from coord.testing import LocalCluster
+from tests.support.blobs import assert_no_blobs, checked_state
+
+agent = Agent()
+LARGE = random.Random(0).randbytes(1_100_000)
+
+
+@agent.task()
+async def append(ctx: Context, word: str, seconds: int = 0, run: str = "") -> list[str]:
+    await asyncio.sleep(seconds)
+    board = ctx.board.of_workflow(run) if run else ctx.board
+    return await board.update("words", lambda words: [*words, word], default=[])
+
+
+@agent.task()
+async def edit(ctx: Context, how: str) -> str:
+    """Change the board, after checking that it is as the preceding node left it."""
+    board = ctx.board
+    if how == "set":
+        assert await board.get("file", returns=bytes) is None
+        await board.set("file", LARGE)
+    elif how == "overwrite":
+        assert await board.get("file", returns=bytes) == LARGE
+        await board.set("file", "x" * 2_000)
+    elif how == "delete":
+        assert await board.get("file") == "x" * 2_000
+        await board.delete("file")
+    else:
+        assert await board.get("file") is None
+        await ctx.call(append, "called", run=ctx.workflow_id)
+    return ctx.workflow_id
+
+
+@agent.task()
+async def drain(ctx: Context) -> Any:
+    words = await ctx.board.get("words")
+    await ctx.board.clear()
+    return words
+
+
+@agent.workflow()
+def inner() -> Node[Any]:
+    return append.node("on its own board")
+
+
+@agent.workflow()
+def chain() -> Node[Any]:
+    last: Any = append.map(["m", "m"]).named("map").after(append.node("first").named("first"))
+    for how in "set", "overwrite", "delete", "call":
+        last = edit.node(how).named(how).after(last)
+    return drain.node().after(inner.node().after(last))
+
+
+@agent.workflow()
+def branches() -> Node[Any]:
+    early, late = append.node("early").named("early"), append.node("late", 1).named("late")
+    return append.node("join").named("join").after(early, late)
+
+
+async def test_a_fork_at_every_node_gives_the_result(cluster: LocalCluster) -> None:
+    async with cluster.work(agent):
+        source = fork = await chain.start()
+        assert await source.result() == ["first", "m", "m", "called"]
+        for node in "drain", "inner", "call", "delete", "overwrite", "set", "map", "first":
+            fork = await fork.fork(node)
+            assert await fork.result() == await source.result(), node
+    assert board_store(checked_state(cluster)).size > 0
+    await cluster.advance(hours=25)
+    store = board_store(checked_state(cluster))
+    assert (store.size, len(store.history), store.summaries) == (0, 0, {})
+    assert_no_blobs(cluster)
+
+
+async def test_an_update_on_top_of_an_undone_write_is_refused(cluster: LocalCluster) -> None:
+    cluster.work(agent)
+    source = await branches.start(id="w")
+    assert await source.result() == ["early", "late", "join"]
+    for node in "late", "join":
+        assert await (await source.fork(node)).result() == ["early", "late", "join"]
+    with pytest.raises(FailedPreconditionError, match="coord board set --workflow 'w' 'words'"):
+        await source.fork("early")
+    await cluster.client.boards.of_workflow("w").set("words", ["late"])
+    assert await (await source.fork("early")).result() == ["late", "early", "join"]
+
+
+@pytest.mark.parametrize(
+    ("bound", "text"), [("MAX_ROWS", "outgrown its history"), ("MAX_BYTES", "no longer stored")]
+)
+async def test_a_full_history_refuses_forks_but_not_writes(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, bound: str, text: str
+) -> None:
+    monkeypatch.setattr(history, bound, 1)
+    cluster.work(agent)
+    source = await branches.start()
+    assert await source.result() == ["early", "late", "join"]
+    with pytest.raises(FailedPreconditionError, match=text):
+        await source.fork("join")
+    assert not any(one.entry for one in board_store(checked_state(cluster)).history.values())
