@@ -29,6 +29,7 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
+from agentnode.replay.outcomes import stored
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
@@ -225,6 +226,8 @@ class ChildCall(Generic[R]):
     async def _hedge(self) -> str:
         """Start the second copy and return its id, or "" if the first is not a straggler. A copy of
         a task that is still queued would only queue behind it."""
+        if self.ids[0] in self._run.history.inherited:
+            return ""
         first = await self.kind.status(self._client, self.ids[0])
         runs = first.started and first.result is None and first.failure is None
         return await self._submit(copy=True) if runs else ""
@@ -232,6 +235,8 @@ class ChildCall(Generic[R]):
     async def _outcome(self) -> bytes | None:
         """Return the result of a copy, and cancel the other. Raise the first failure if all have
         failed, and return None while one can still succeed."""
+        if (inherited := self._run.history.inherited.get(self.ids[0])) is not None:
+            return bytes(stored(inherited))
         failures = []
         for child_id in self.ids:
             result, failure, _ = await self.kind.status(self._client, child_id)
@@ -252,6 +257,8 @@ class ChildCall(Generic[R]):
         reasons = (_ABANDONED, f"its parent {held.claim.task_id} was cancelled")
         if not isinstance(failure, TaskFailedError) or failure.last_error not in reasons:
             return False
+        if self._is_of_source(failure.task_id):
+            return False
         await confirm(held, self._run.services)  # the cancelled parent may be this very attempt
         try:
             await self._client.tasks.retry(failure.task_id)
@@ -262,7 +269,14 @@ class ChildCall(Generic[R]):
 
     async def _cancel(self, ids: Sequence[str], reason: str) -> None:
         for child_id in ids:
-            await self.kind.cancel(self._client, child_id, reason)
+            if not self._is_of_source(child_id):
+                await self.kind.cancel(self._client, child_id, reason)
+
+    def _is_of_source(self, child_id: str) -> bool:
+        """Return whether this task is a fork, and the child belongs to its source. Task IDs grow,
+        and the ID of a child workflow begins with that of its parent."""
+        own, other = self._run.held.claim.task_id, child_id.partition("-")[0]
+        return (len(other), other) < (len(own), own)
 
     async def _abandon(self) -> None:
         submitted = await asyncio.gather(*self._submitting, return_exceptions=True)

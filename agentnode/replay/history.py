@@ -27,6 +27,7 @@ PATCH_HINT: Final = "patched;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
+_INHERITED: Final = f" result{HINT_MARK}inherited;"  # likewise
 _OUTCOMES: Final = {
     JournalState.STEP: Kind.STEP,
     JournalState.EFFECT_DONE: Kind.EFFECT,
@@ -80,6 +81,7 @@ class History:
         self.signals: dict[str, deque[JournalEntry]] = {}  # not taken yet, by name
         self.failures: dict[str, Slot] = {}  # those that count, by the key of their entry
         self.restart: JournalEntry | None = None  # it holds the input from `ctx.restart`
+        self.inherited: dict[str, bytes] = {}  # outcomes of the children of a fork's source, by ID
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
         self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
         self.patches: dict[str, bool] = {}
@@ -95,6 +97,9 @@ class History:
         self.begun_effects = [one for one in entries if one.state is JournalState.EFFECT_BEGUN]
         noted, late = _effects_with_notes(entries), _effects_that_ended_late(entries)
         for entry in entries:
+            if entry.stored_key.endswith(_INHERITED):
+                self.inherited[entry.key.split(" ")[1]] = entry.outcome
+                continue
             last_success = self.last_success
             self.learn(entry)
             if entry.state is JournalState.EFFECT_DONE:

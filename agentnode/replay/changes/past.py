@@ -29,6 +29,8 @@ CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
 _SUSPENDED: Final = "the handler has waited"  # the reason in a handover
+_FORK_LABEL: Final = "forked_from"
+_CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
 EFFECTS: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE)
 WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
 
@@ -83,6 +85,7 @@ class Past:
         self.keeps: list[dict[str, Any]] = []  # the notes that an operator has answered with keep
         self._waited_at = 0  # the position of the unnamed wait
         self.unnoted_wait = 0  # the same, if only this claim shows it
+        self._read_copied_signals(claim)
         self._read_notes()
 
         self.commitments: dict[str, int] = {}
@@ -144,6 +147,15 @@ class Past:
         for call in calls:
             self.facts[call].is_off_path = True
 
+    def _read_copied_signals(self, claim: ClaimedTask) -> None:
+        """An unread signal that a fork has copied answered the steps before it in the source."""
+        after = claim.labels.get(_FORK_LABEL, "").rpartition(":")[2]
+        restart = self._history.restart
+        if after.isdecimal() and (restart is None or restart.fencing_token < self._first_token):
+            for entry in self.entries[: int(after)]:
+                if _is_decision(entry, JournalState.SIGNAL):
+                    self._waited_at = entry.number
+
     def _read_notes(self) -> None:
         for entry in self._history.notes:
             key = entry.stored_key
@@ -171,7 +183,7 @@ class Past:
     def _read_commitments(self) -> None:
         history = self._history
         for entry, call, address, note in self.calls:
-            if entry.fencing_token < self._first_token:
+            if entry.fencing_token < self._first_token and not _is_decision(entry):
                 continue
             if note is Note.PENDING and entry.number > history.last_failed_attempt:
                 self.pending.add(call)
@@ -236,6 +248,12 @@ class Past:
                     and call not in self._on_path,
                 )
                 yield call, fact
+
+
+def _is_decision(entry: JournalEntry, state: JournalState = JournalState.WAITED) -> bool:
+    """Return whether an entry has a user's signal or approval. These are the only commitments that
+    bind a fork, whose purpose is to try other code or input."""
+    return entry.state is state and not entry.signal.startswith(_CLUSTER_SIGNALS)
 
 
 def _still_open(facts: list[Fact], until: float) -> Iterator[Fact]:

@@ -230,6 +230,8 @@ async def fork(
         task = await client.tasks.fork(
             task_id, after=after, payload=data, idempotency_key=idempotency_key
         )
+    if data is not None and after:
+        note("copied effects and steps with a key keep their outcomes from the old payload")
     if cli.out.is_json:
         cli.out.json({"task_id": task.task_id, "existed": task.existed})
     else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import getpass
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import Annotated, Final
 
 import typer
@@ -18,7 +19,7 @@ from coord.cli.workflows.functions import any_definition
 from coord.cli.workflows.options import NodeName, Reason, WorkflowId
 from coord.cli.workflows.upgrade import upgrade
 from coord.cli.workflows.views import decision_text
-from coord.client import NodeState, WorkflowState
+from coord.client import CoordError, NodeState, WorkflowState
 from coord.terminal.options import whole
 from coord.terminal.text import counted
 
@@ -254,6 +255,12 @@ async def fork(
         started = await client.workflows.fork(
             workflow_id, node, new_id=new_id, input=data, definition=found
         )
+        with suppress(CoordError):  # the fork exists, even if this read fails
+            if not (await client.workflows.get(workflow_id, without_nodes=True)).state.finished:
+                note(
+                    f"workflow {workflow_id!r} is still running: if it fails or is cancelled, its"
+                    " compensations can undo work that the fork has inherited"
+                )
     if cli.out.is_json:
         cli.out.json({"id": started.workflow_id, "existed": started.existed})
     else:

@@ -18,8 +18,16 @@ from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.approvals import requests_of
+from coord.core.journal.open_calls import OpenCalls, open_calls
 from coord.core.journal.queries import journal_of
-from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables, add_entry
+from coord.core.journal.state import (
+    ENTRY_US,
+    RESTART_KEY,
+    Entry,
+    EntryState,
+    JournalTables,
+    add_entry,
+)
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.cache.state import takes_turns
@@ -40,6 +48,7 @@ _SOURCE_LABEL: Final = "forked_from"
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
+_FORK_POINT_LEVEL: Final = 9
 _CHILDREN_LOOKED_AT: Final = 10_000  # a journal cannot record more calls
 _TEXTS: Final = {
     "after": "its journal has only {0} entries",
@@ -47,6 +56,8 @@ _TEXTS: Final = {
     "workflow": "it belongs to workflow {0!a}; use `coord workflow fork` or `coord workflow retry`",
     "child": "a child that it called is still running, and only the original would get the result;"
     " wait for the child or cancel it",
+    "request": "one of its requests has no reply yet, and only the original would get it; wait for"
+    " the reply, or fork after entry {0} to send the request again",
 }
 
 
@@ -102,12 +113,16 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         return task_not_found(command.task_id)
     journal = tables.journals.get(source.serial)
     length = 0 if journal is None else journal.last
-    blobs = tables.tasks.blobs
-    refused = _check(tables, source, length, command) or check_upload(ctx, blobs, command.payload)
+    blobs, calls = tables.tasks.blobs, None
+    entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
+    if ctx.level >= _FORK_POINT_LEVEL:
+        calls = open_calls(tables.tasks, source, entries, command.after)
+    refused = _check(tables, source, length, command)
+    refused = refused or _check_calls(tables, source, command.after, calls)
+    refused = refused or check_upload(ctx, blobs, command.payload)
     refused = refused or _check_approvals(ctx, tables, source, command.after)
     if refused is not None:
         return refused
-    entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
     token = source.token
     origin = Origin(Kind.FORK, trace=command.trace)
     spec = _spec(ctx, source, command)
@@ -121,7 +136,14 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     if command.payload is None:
         pass_on(blobs, source.serial, fork.serial, fork.payload, PAYLOAD)
     take_upload(ctx, blobs, command.payload, fork.serial, PAYLOAD)
-    for entry in _copied(entries, command.after):
+    copied = list(_copied(entries, command.after, calls))
+    if calls is not None:
+        for number in calls.restarted:  # with another token, the call starts another child
+            copied[number - 1].outcome = f'"fork-{fork.serial}-{number}"'.encode()
+        if command.payload is not None and copied and copied[0].key == RESTART_KEY:
+            copied[0].outcome = command.payload
+        copied += calls.added
+    for entry in copied:
         pass_on(blobs, source.serial, fork.serial, entry.outcome, OUTCOME)
         add_entry(ctx, tables, fork, entry)
     if fork.journal_size:  # its first worker gets the journal like one that takes over a task
@@ -138,13 +160,26 @@ def _check(tables: JournalTables, source: Task, length: int, command: ForkTask) 
         return _refusal(source, "after", str(length))
     if command.payload is None and not has_payload(tasks, source):
         return _refusal(source, "payload")
-    children = tasks.family.children.get(source.serial) if command.after else None
+    return None
+
+
+def _check_calls(
+    tables: JournalTables, source: Task, after: int, calls: OpenCalls | None
+) -> Rejected | None:
+    """Refuse a fork that would wait for an answer that goes only to its source."""
+    if calls is not None and calls.unanswered:
+        return _refusal(source, "request", str(calls.unanswered - 1))
+    tasks = tables.tasks
+    children = tasks.family.children.get(source.serial) if after else None
+    # A child workflow has no task ID, so all of them count as 0.
+    shared = None if calls is None else {serial_of(one) for one in calls.children}
     for serial in islice(children or (), _CHILDREN_LOOKED_AT):
         link = tasks.family.links[serial]
         runs = (
             tasks.flows.is_running(serial) if link.is_workflow else not tasks.tasks[serial].finished
         )
-        if link.called and runs:
+        is_shared = shared is None or (0 if link.is_workflow else serial) in shared
+        if link.called and runs and is_shared:
             return _refusal(source, "child")
     return None
 
@@ -201,10 +236,10 @@ def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
     )
 
 
-def _copied(entries: list[Entry], after: int) -> Iterator[Entry]:
+def _copied(entries: list[Entry], after: int, calls: OpenCalls | None) -> Iterator[Entry]:
     """Yield the journal of a fork. A signal whose wait is not copied is unread again. Signals that
-    report the end of a child are copied from the whole journal, because a call that began before
-    the fork point would otherwise wait forever."""
+    answer a child call or request are copied from the whole journal, because a call that began
+    before the fork point would otherwise wait forever. `calls` is None below level 9."""
     waits: dict[str, deque[tuple[int, Value]]] = {}
     for number, entry in enumerate(entries, 1):
         if entry.state == _WAITED:
@@ -216,7 +251,8 @@ def _copied(entries: list[Entry], after: int) -> Iterator[Entry]:
             taken_at, outcome = waits[name].popleft()
             if taken_at > after:
                 copy.state, copy.outcome = _SIGNAL, outcome
-        if number <= after or (after and child_in_signal(name)):
+        is_reply = calls is not None and name in calls.replies
+        if number <= after or is_reply or (after and child_in_signal(name)):
             yield copy
 
 

@@ -20,12 +20,18 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
     return Cli(monkeypatch, capsys)
 
 
-def test_a_workflow_is_forked(cli: Cli) -> None:
+@pytest.mark.parametrize("state", [WorkflowState.RUNNING, WorkflowState.FAILED])
+def test_a_workflow_is_forked(cli: Cli, state: WorkflowState) -> None:
+    cli.client.replies["workflows.get"] = workflow(state=state)
     cli.client.replies["workflows.fork"] = StartedWorkflow("r2", False)
     options = ("--id", "r2", "--input", "null", "--definition", "research")
-    assert cli("workflow", "fork", "r1", "plan", *options).out == "r2\n"
+    shown = cli("workflow", "fork", "r1", "plan", *options)
+    assert (shown.out, "still running" in shown.err) == ("r2\n", not state.finished)
     given = {"new_id": "r2", "input": b"null", "definition": "research"}
-    assert cli.client.calls == [("workflows.fork", ("r1", "plan"), given)]
+    assert cli.client.calls == [
+        ("workflows.fork", ("r1", "plan"), given),
+        ("workflows.get", ("r1",), {"without_nodes": True}),
+    ]
 
 
 def test_a_task_is_forked(cli: Cli) -> None:
@@ -33,6 +39,7 @@ def test_a_task_is_forked(cli: Cli) -> None:
     assert cli("task", "fork", "t1", "--after", "3").out == "t9\n"
     given = {"after": 3, "payload": None, "idempotency_key": ""}
     assert cli.client.calls == [("tasks.fork", ("t1",), given)]
+    assert "old payload" in cli("task", "fork", "t1", "--after", "3", "--payload", "1").err
 
 
 def test_a_redrive_says_that_there_is_nothing_to_resume(cli: Cli) -> None:
