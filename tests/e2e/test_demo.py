@@ -89,6 +89,7 @@ def test_ctrl_c_leaves_nothing_behind(tmp_path: Path) -> None:
     assert left_behind(tmp_path) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [["--nodes", "1"], ["--agents", "0"]])
 def test_impossible_options_are_refused(options: list[str]) -> None:
     done = subprocess.run(

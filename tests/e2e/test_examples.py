@@ -61,6 +61,7 @@ def test_customers_lose_nothing_while_machines_are_killed(tmp_path: Path) -> Non
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.slow
 def test_without_a_name_the_examples_are_listed(tmp_path: Path) -> None:
     done = run(tmp_path)
     assert done.returncode == 2

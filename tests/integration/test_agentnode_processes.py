@@ -281,6 +281,7 @@ async def test_workers_of_a_killed_supervisor_leave(
     assert len(children) == 2
 
 
+@pytest.mark.slow
 async def test_refused_claim_is_exit_code_1(endpoints: str, folder: Path, run: list[str]) -> None:
     run[run.index("--queues") + 1] = "q" * 300
     async with agent(folder, *run) as process:

@@ -95,6 +95,7 @@ async def leader_and_follower() -> AsyncIterator[tuple[LocalNode, LocalNode]]:
         yield leader, follower
 
 
+@pytest.mark.slow
 async def test_a_node_that_forwards_has_room_first() -> None:
     most = answer_room.MAX_OWNER_BYTES + LIMITS.max_answer_bytes
     async with leader_and_follower() as (leader, follower), channel_to(follower.address) as channel:

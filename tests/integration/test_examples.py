@@ -21,6 +21,7 @@ from tests.support.pages import Page
 pytestmark = pytest.mark.integration
 
 
+@pytest.mark.slow
 async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:
     async with LocalCluster() as cluster:
         cluster.work(report.agent, workers=2)

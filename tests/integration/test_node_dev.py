@@ -132,6 +132,7 @@ async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Pat
         await eventually(lambda: not os.listdir(tmp_path))
 
 
+@pytest.mark.slow
 async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_along(
     tmp_path: Path,
 ) -> None:

@@ -148,6 +148,7 @@ def test_any_chunks_are_damaged(chunks: list[bytes]) -> None:
         list(decode_snapshot(chunks))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "size", [LIMITS.max_payload_bytes - 1, LIMITS.max_payload_bytes, LIMITS.max_payload_bytes + 1]
 )

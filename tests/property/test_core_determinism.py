@@ -117,6 +117,7 @@ def as_lists(value: Any) -> Any:
     return [as_lists(item) for item in value] if isinstance(value, tuple) else value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expiries", [LIMITS.max_expiries_per_batch, 1])
 @settings(max_examples=examples(20), deadline=None)
 @given(STEPS)

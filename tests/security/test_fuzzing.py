@@ -55,6 +55,7 @@ def test_readers_refuse_it_for_an_hour(name: str) -> None:
     no_fault(name, LONG_S)
 
 
+@pytest.mark.slow
 async def test_no_metadata_opens_a_secured_node() -> None:
     """Strangers, and a user without roles, send any metadata with any request."""
     rng = random.Random(1)

@@ -145,6 +145,7 @@ def test_a_module_that_cannot_be_imported_is_one_line_with_its_place(
     assert served == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("given", [None, "mine"])
 def test_the_command_chooses_how_grpc_waits_unless_the_user_has(
     given: str | None, here: Path
@@ -218,6 +219,7 @@ def test_options_for_children_stay_in_front_of_the_command() -> None:
     assert with_options(["m", "--queues", "a"], ["--name", "n"])[-2:] == ["--name", "n"]
 
 
+@pytest.mark.slow
 def test_module_runs_as_a_program_and_reports_an_unreachable_cluster() -> None:
     done = subprocess.run(
         [

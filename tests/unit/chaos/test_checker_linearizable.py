@@ -216,6 +216,7 @@ def simulated_register(rng: random.Random, count: int, processes: int) -> list[H
     return events
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_a_real_register_passes_and_a_tampered_one_fails(seed: int) -> None:
     events = simulated_register(random.Random(seed), 1_500, 20)

@@ -80,6 +80,7 @@ class World:
         return sum(limit.budget.spent for limit in [*self.tables.limits.values(), *keys])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_charges_add_up_however_leases_end(seed):
     draw = random.Random(seed)

@@ -64,6 +64,7 @@ def large() -> Machine:
     return machine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slice_chars", [100, 5_000, 32 * 1024, 1 << 30])
 def test_the_digest_does_not_depend_on_the_slices(large: Machine, slice_chars: int) -> None:
     *pauses, digest = Digester(large.state, slice_chars)

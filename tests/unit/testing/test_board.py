@@ -88,7 +88,8 @@ async def test_concurrent_updates_all_apply_and_record_their_author(cluster: Loc
     checked_state(cluster)
 
 
-@pytest.mark.parametrize("in_thread", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("in_thread", [False, True])
 async def test_a_crash_anywhere_repeats_no_write_and_changes_no_read(in_thread: bool) -> None:
     own = Agent()
 

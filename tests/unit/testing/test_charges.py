@@ -22,7 +22,8 @@ async def spent(cluster):
     return (await cluster.client.limits.get("usd")).spent
 
 
-@pytest.mark.parametrize("in_thread", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("in_thread", [False, True])
 async def test_charges_add_up_with_a_crash_at_every_point(in_thread):
     agent = Agent()
 

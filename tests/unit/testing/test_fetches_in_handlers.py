@@ -20,6 +20,7 @@ async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> Workers:
     return cluster.work(agent)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["async", "step", "plain", "plain step"])
 async def test_the_order_that_was_charged_is_acknowledged(kind: str) -> None:
     async def scenario(cluster: LocalCluster) -> None:

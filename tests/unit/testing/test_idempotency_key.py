@@ -19,6 +19,7 @@ from coord.rpc.server import ServerSettings
 from coord.testing import LocalCluster, crash_everywhere
 
 
+@pytest.mark.slow
 async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes() -> None:
     async def scenario(cluster: LocalCluster) -> None:
         agent, seen = Agent(), set[tuple[str, str]]()

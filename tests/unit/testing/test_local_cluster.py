@@ -302,6 +302,7 @@ async def history(seed: int) -> tuple[Any, ...]:
         return events, cluster.points, cluster.crashes, cluster.now
 
 
+@pytest.mark.slow
 async def test_the_same_seed_gives_the_same_history() -> None:
     first, again, other = await history(1), await history(1), await history(2)
     assert first == again

@@ -144,6 +144,7 @@ async def test_a_plain_function_gets_a_large_value_and_labels(cluster: LocalClus
     assert seen == [True, {"topic": "files", "offset": "1", "message_key": "a"}]
 
 
+@pytest.mark.slow
 async def test_a_backlog_waits_in_its_topic(cluster: LocalCluster) -> None:
     agent, seen = recorder()
     await publish(cluster, *range(700))

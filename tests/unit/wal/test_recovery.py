@@ -90,6 +90,7 @@ def test_indexes_begin_at_one() -> None:
         wal.truncate_from(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("room", [0, 700])
 @pytest.mark.parametrize("last", ["entry", "truncate", "large"])
 def test_every_truncation_recovers_a_prefix(last: str, room: int) -> None:
@@ -130,6 +131,7 @@ def test_every_truncated_segment_header_is_damage() -> None:
         assert outcome(disk) == "damaged"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("room", [0, 700])
 @pytest.mark.parametrize("kind", ["entry", "truncate", "zeros"])
 def test_every_bit_flip_of_the_last_record_recovers_to_before_it(kind: str, room: int) -> None:

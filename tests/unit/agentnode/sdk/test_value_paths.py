@@ -129,6 +129,7 @@ async def travel(kind, value):
             assert all(same(one, value) for one in paths.seen), (name, paths.seen)
 
 
+@pytest.mark.slow
 @settings(max_examples=6)
 @given(CASES)
 @example((Kind(SecretStr, st.none()), SecretStr("open sesame")))
