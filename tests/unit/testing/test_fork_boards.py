@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, Node
+from agentnode import Agent, Context, Node, Result
 from coord.client import FailedPreconditionError
 from coord.core.boards import history
 from coord.core.boards.state import board_store
@@ -110,3 +110,28 @@ async def test_a_full_history_refuses_forks_but_not_writes(
     with pytest.raises(FailedPreconditionError, match=text):
         await source.fork("join")
     assert not any(one.entry for one in board_store(checked_state(cluster)).history.values())
+
+
+async def test_the_writes_of_loops_and_handlers_are_undone(cluster: LocalCluster) -> None:
+    own = Agent()
+
+    @own.task()
+    async def count(ctx: Context, before: int) -> Result[int]:
+        total = await ctx.board.update("total", lambda n: n + 1, default=0)
+        return Result(total, facts={"done": total % 3 == 0})
+
+    @own.task()
+    async def tidy(ctx: Context, end: Any) -> None:
+        await ctx.board.set("total", 100)
+
+    @own.workflow(on_exit=tidy)
+    def rounds() -> Node[int]:
+        loop = count.node(0).named("loop")
+        return count.node(loop.loop(until=loop.facts["done"], max_iterations=5)).named("last")
+
+    cluster.work(own)
+    source = await rounds.start(id="w")
+    await cluster.advance(10)
+    for node in "loop", "last":
+        assert await (await source.fork(node)).result() == 4
+    assert await cluster.client.boards.of_workflow("w").get("total") == 100
