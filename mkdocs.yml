@@ -106,6 +106,7 @@ nav:
       - operations/performance.md
       - operations/capacity.md
       - operations/slow-networks.md
+      - operations/erasure.md
       - operations/recovery.md
       - operations/upgrading.md
       - operations/doctor.md

@@ -50,6 +50,7 @@ MODULES: Final = {
     "task": "tasks.task",
     "workflow": "workflows.workflow",
     "history": "tasks.history",
+    "erase": "tasks.erase",
     "schedule": "tasks.schedule",
     "queue": "tasks.queue",
     "limit": "tasks.limit",

@@ -131,6 +131,7 @@ class Remote:
             common.endpoints or self.origin.read().endpoints or DEFAULT_ENDPOINTS
         )
         self.timeout_ms = common.timeout_ms or DEFAULT_TIMEOUT_MS
+        self.given_namespace = common.namespace
         self.timeout_is_given = common.timeout_ms is not None
 
     def client(self, *, usual_timeout_ms: int = 0, **settings: Any) -> Client:

@@ -23,6 +23,7 @@ from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
+from coord.core.erasure.commands import ERASURE
 from coord.core.extensions.domain import EXTENSIONS
 from coord.core.fences import FENCES
 from coord.core.history.commands import HISTORY
@@ -69,6 +70,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     HISTORY,
     EXTENSIONS,
     MAILBOXES,  # last: see its module
+    ERASURE,  # it only has a command
 )
 
 DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))

@@ -24,6 +24,7 @@ from coord.history.terms import erasure_query, error_terms
 _FORMAT: Final = 2
 _PAGE_BYTES: Final = 4_096
 _ROWS_AT_ONCE: Final = 200
+_MAX_COPIED_IN_MEMORY: Final = 128 * 1024 * 1024
 _SETTINGS: Final = f"""
     PRAGMA locking_mode = EXCLUSIVE;
     PRAGMA page_size = {_PAGE_BYTES};
@@ -170,6 +171,38 @@ class Segment:
         self._db.execute(f"DELETE FROM held WHERE revision IN ({erased})", given)
         deleted = self._db.execute(f"DELETE FROM records WHERE {where}", given).rowcount
         return was_in_block or deleted > 0
+
+    def erase_runs(self, namespace: str, serials: Iterable[int], revision: int) -> bool:
+        """Delete the records of these runs up to a revision, with the indexed fragments of their
+        errors. Return whether there were any."""
+        own = [
+            serial
+            for serial in serials
+            if any(one.head.namespace == namespace for one in self.records_of(serial, 1))
+        ]
+        for serial in own:
+            for first, head in self._in_blocks(serial):
+                if head.revision <= revision:
+                    self._erase_from_block(first, head.revision - first)
+        records = (
+            f"FROM records WHERE serial IN {_set(own)} AND NOT span AND revision <= {revision}"
+        )
+        query = f"SELECT group_concat(revision || ' ' || hex(search)) {records} AND length(search)"
+        for key, errors in _numbered(self._one(query)):
+            unindex = "INSERT INTO terms (terms, rowid, words) VALUES ('delete', ?, ?)"
+            self._db.execute(unindex, (key, error_terms(errors)))
+        self._db.execute(f"DELETE FROM held WHERE revision IN (SELECT revision {records})")
+        self._db.execute(f"DELETE {records}")
+        return bool(own)
+
+    def compact(self) -> None:
+        """Rewrite the database. Deleting a row overwrites it, but not the copies that SQLite left
+        behind when it moved the row between pages."""
+        self.seal()
+        place = "FILE" if self.size_bytes > _MAX_COPIED_IN_MEMORY else "MEMORY"
+        self._db.executescript(f"PRAGMA temp_store = {place}; VACUUM; PRAGMA temp_store = MEMORY")
+        self._measure()
+        self.sync()
 
     def _erase_from_block(self, first: int, index: int) -> None:
         query = "SELECT head, body FROM records WHERE revision = ?"

@@ -17,6 +17,7 @@ import structlog
 from coord.core.history.state import Erasure, HistorySettings
 from coord.core.tasks.records import serial_of
 from coord.history.catalog import Catalog, Extent, Gap, GapReason
+from coord.history.erasing import children, groups, in_namespace, matching
 from coord.history.records import HELD, DamagedError, Row
 from coord.history.segment import Segment, is_damage
 from coord.history.terms import folded
@@ -124,6 +125,15 @@ class Store:
         for extent in self._catalog.extents[::-1]:
             if extent.records:
                 yield extent, self._segments[extent.number]
+
+    def numbers(self) -> list[int]:
+        """Return the numbers of all segments."""
+        return [extent.number for extent in self._catalog.extents]
+
+    def compact(self, number: int) -> None:
+        """Rewrite a segment, if it still exists, so that no trace of erased records remains."""
+        for extent in [one for one in self._catalog.extents if one.number == number]:
+            self.attempt(extent, self._segments[number].compact)
 
     def attempt(self, extent: Extent, use: Callable[..., T], *args: object) -> T | None:
         """Return `use(*args)`. If that finds the segment damaged, delete it and return None."""
@@ -276,9 +286,30 @@ class Store:
             catalog.erased = batch.settings.horizon
         erasures = [one for one in batch.erasures if one[0] > catalog.erased]
         if erasures:
+            erasures = [(at, self._resolved(one, at)) for at, one in erasures]
             for extent, segment in self.newest_first():
                 self.attempt(extent, self._erase_in, extent, segment, erasures)
             catalog.erased = erasures[-1][0]
+
+    def _resolved(self, erasure: Erasure, revision: int) -> Erasure:
+        """Return an erasure with the serials of all runs that it covers."""
+        if not erasure.follows_links:
+            return erasure
+        if erasure.everything:
+            everything = self._from_all(in_namespace, erasure.namespace, revision)
+            return erasure._replace(serials=tuple(everything))
+        heads, serials = self._from_all(matching, erasure, revision), set[int]()
+        while new := {*erasure.serials, *[head.serial for head in heads]} - serials:
+            serials |= new
+            workflows = [head for head in heads if head.serial in new and not head.queue]
+            heads = self._from_all(children, erasure.namespace, new, workflows, revision)
+        return erasure._replace(serials=tuple(serials))
+
+    def _from_all(self, find: Callable[..., list[T]], *args: object) -> list[T]:
+        found: list[T] = []
+        for extent, segment in self.newest_first():
+            found += self.attempt(extent, find, segment, *args) or []
+        return found
 
     def _erase_in(
         self, extent: Extent, segment: Segment, erasures: list[tuple[int, Erasure]]
@@ -287,7 +318,11 @@ class Store:
         with segment.transaction():
             for revision, erasure in erasures:
                 serial = serial_of(erasure.task_id)
-                if not serial or extent.first_serial <= serial <= extent.last_serial:
+                if erasure.follows_links:
+                    span = range(extent.first_serial, extent.last_serial + 1)
+                    for group in groups([one for one in erasure.serials if one in span]):
+                        erased |= segment.erase_runs(erasure.namespace, group, revision)
+                elif not serial or extent.first_serial <= serial <= extent.last_serial:
                     erased |= segment.erase(erasure, revision)
         if erased:
             self.changed[extent.number] = segment.held()

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
-from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from coord.core.base.request import Labels
 from coord.core.history.state import Erasure
+from coord.core.history.state import term as term  # noqa: PLC0414 - exported
 from coord.history.records import STATES, TASK
 
 _HAS_ERROR: Final = "e"
@@ -33,12 +33,6 @@ class Filter(NamedTuple):
     until_ms: int = 1 << 62
     workflow_id: str = ""
     parent: int = 0
-
-
-@lru_cache(4_096)
-def term(*parts: str | int) -> str:
-    """Return the term for a namespace, the name of a field and its value."""
-    return blake2b(ascii(parts).encode(), digest_size=10).hexdigest()
 
 
 @lru_cache(1_024)

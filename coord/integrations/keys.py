@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from hashlib import sha256
 from typing import Final
 from urllib.parse import quote, unquote
 
@@ -26,6 +27,25 @@ def path(*names: str) -> str:
     if _PLAIN(joined) and joined.count("/") == len(names):
         return joined
     return "".join(quote(name, safe=":@", errors="surrogatepass") + "/" for name in names)
+
+
+def thread_prefixes(thread: str) -> list[str]:
+    """Return the prefixes of the keys and blobs of `ADAPTER:ID` or `ADAPTER@PREFIX:ID`. This needs
+    no framework. Raises ValueError."""
+    where, _, name = thread.partition(":")
+    adapter, _, prefix = where.partition("@")
+    if not name or adapter not in ("langgraph", "openai-agents", "a2a"):
+        raise ValueError(
+            f"a thread must be langgraph:THREAD, openai-agents:SESSION or a2a:OWNER, not {thread!r}"
+        )
+    if adapter == "langgraph":
+        paths = [path(kind, name) for kind in ("head", "checkpoint", "writes")]
+        paths.append(path("blob", sha256(path(name).encode()).hexdigest()[:32]))
+    elif adapter == "a2a":
+        paths = [path(kind, name) for kind in ("task", "data", "event")]
+    else:
+        paths = [quote(name, safe="") + "/", path(sha256(name.encode()).hexdigest()[:16])]
+    return [check_prefix(prefix or adapter) + one for one in paths]
 
 
 def names_in(key: bytes, prefix: str) -> list[str]:

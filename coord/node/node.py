@@ -22,6 +22,7 @@ from coord.node.disk_health import DiskReports
 from coord.node.metrics import make_exporter
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
+from coord.node.wiping import Wiper
 from coord.ratelimit import LogLimiter
 from coord.replication.election import ElectionTimes
 from coord.replication.errors import EngineVersionError, FatalReplicaError, RemovedFromClusterError
@@ -119,6 +120,7 @@ class Node:
         if security is not None:
             security.ask_leader = self.server.ask_for_certificate
             self._watching.append(asyncio.create_task(security.watch(), name="certificate-watch"))
+        self._start_wiper()
         if self.config.backup_destination:
             schedule = BackupSchedule(self.config, self.server.backend, self._machine.wall_ns)
             self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
@@ -165,6 +167,16 @@ class Node:
         except BaseException:
             await self._tear_down(0)
             raise
+
+    def _start_wiper(self) -> None:
+        server, folder = self.server, self.config.data_dir
+        if folder is not None and isinstance(server.replicator, PySyncObjReplicator):
+            marker = folder / "snapshots" / "wiped"
+            wiper = Wiper(server.history, server.backend.values, server.replicator.wipe, marker)
+            server.state_machine.on_applied(wiper.on_applied)
+            server.state_machine.on_restored(wiper.on_restored)
+            server.backend.wipe_status = wiper.status
+            self._watching.append(asyncio.create_task(wiper.run(), name="wiper"))
 
     def _why_not_ready(self) -> str:
         if self._leaving or not self._serving:

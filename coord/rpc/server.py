@@ -55,6 +55,7 @@ from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
 from coord.rpc.services.diagnosis import DiagnosisService
+from coord.rpc.services.history.erasure import ErasureService
 from coord.rpc.services.history.service import HistoryService
 from coord.rpc.services.key_history import KeyHistoryService
 from coord.rpc.services.locks import LockService
@@ -108,6 +109,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     SchedulingService,
     WorkflowService,
     BulkService,
+    ErasureService,
     DeploymentService,
     TaskTypeService,
     ScheduleService,

@@ -10,7 +10,7 @@ Garbage is whatever is below the census of the state, of each retained snapshot,
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Final
 
 _SWEEP_SLICE: Final = 10_000
@@ -178,6 +178,12 @@ class Inventory:
                 if len(garbage) == most:
                     break
         return garbage
+
+    def watch_sweep(self) -> Callable[[], bool]:
+        """Return a function that reports whether all keys that the last census of the state did not
+        meet have been swept."""
+        census = self._of_state
+        return lambda: self._swept_below >= census and not (self._unswept or self._spared_by)
 
     def sweep_again(self) -> None:
         """Start another sweep after the present one: it has left garbage behind."""

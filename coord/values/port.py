@@ -44,6 +44,11 @@ class ValueStore(Protocol):
         `complete`: no value is missing, so the remains of a replaced store can be deleted."""
         ...
 
+    def rewrite(self) -> bool:
+        """Do the next part of copying the values to a new file, which has no trace of those that
+        were deleted before. Return whether there is more. After an error, it starts again."""
+        ...
+
     @property
     def size_bytes(self) -> int:
         """The space that the store takes. Usable from any thread."""

@@ -11,8 +11,9 @@ to the old one until its values have been copied or fetched, so damage costs onl
 from __future__ import annotations
 
 import os
+import shutil
 import sqlite3
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -39,6 +40,9 @@ _JOURNAL: Final = "-journal"
 _PAGE_BYTES: Final = 16 * 1024
 _ROWS_AT_ONCE: Final = 256  # old versions of SQLite allow 999 parameters
 _SHRINK_PAGES: Final = 256
+_COPY: Final = "rewrite"
+_COPIED_BYTES: Final = 4 * 1024 * 1024  # in one step
+_RESERVE_BYTES: Final = 64 * 1024 * 1024
 _PROBE_BYTES: Final = 1024 * 1024
 _SETTINGS: Final = f"""
     PRAGMA locking_mode = EXCLUSIVE;
@@ -84,8 +88,11 @@ class SqliteStore:
         self._opened: os.stat_result | None = None
         self._old: list[sqlite3.Connection] = []
         self.size_bytes = self.reusable_bytes = 0
+        self._copy: SqliteStore | None = None
+        self._uncopied: set[bytes] = set()
         try:
             self._open_existing()
+            self._discard_copy()
         except BaseException:
             self.close()
             raise
@@ -105,6 +112,7 @@ class SqliteStore:
                 self._set_aside()
                 raise StoreReplacedError(f"{self._path} was damaged (it lost new rows)")
             db.execute("COMMIT")
+        self._mirror(lambda copy: copy.write(values))
 
     def read(self, keys: Sequence[bytes], max_bytes: int | None = None) -> list[bytes | None]:
         """See `ValueStore.read`."""
@@ -128,6 +136,7 @@ class SqliteStore:
             for group in _groups(keys):
                 db.execute(f"DELETE FROM stored WHERE key IN ({','.join('?' * len(group))})", group)
             db.execute("COMMIT")
+        self._mirror(lambda copy: copy.delete(keys))
 
     def keys(self) -> Iterator[bytes]:
         """See `ValueStore.keys`. Keys behind damage are left out."""
@@ -149,8 +158,72 @@ class SqliteStore:
                 db.executescript(f"PRAGMA incremental_vacuum({pages})")
         return pages == _SHRINK_PAGES
 
+    def rewrite(self) -> bool:
+        """See `ValueStore.rewrite`. SQLite leaves deleted bytes in free pages, in the gaps of used
+        ones and in the journal, and its VACUUM would block the store until it has finished."""
+        if self._old:
+            raise OSError(f"a damaged database in {self._directory} is still needed for repairs")
+        if self._db is None:
+            return False
+        self._check_in_place()
+        try:
+            copy = self._copy or self._begin_copy(self._db)
+            keys = [self._uncopied.pop() for _ in range(min(len(self._uncopied), _ROWS_AT_ONCE))]
+            found = self.read(keys, _COPIED_BYTES)
+            self._uncopied.update(keys[len(found) :])
+            copy.write({key: one for key, one in zip(keys, found, strict=False) if one is not None})
+        except (StorageError, *_ERRORS) as error:  # only the copy is affected
+            self._discard_copy()
+            raise OSError(str(error)) from error
+        if not self._uncopied:
+            self._replace_with(copy)
+        return self._copy is not None
+
+    def _begin_copy(self, db: sqlite3.Connection) -> SqliteStore:
+        # With less, the history would be evicted, and then the disk alarm raised.
+        needed = (self.size_bytes - self.reusable_bytes) * 3 // 2 + _RESERVE_BYTES
+        if shutil.disk_usage(self._directory).free < needed:
+            raise OSError(f"rewriting {self._path} needs {needed >> 20:,} MiB of free disk space")
+        self._uncopied = {key for (key,) in db.execute("SELECT key FROM stored")}
+        self._copy = SqliteStore(str(self._directory / _COPY))
+        return self._copy
+
+    def _mirror(self, change: Callable[[SqliteStore], None]) -> None:
+        if self._copy is not None:
+            try:
+                change(self._copy)
+            except StorageError:
+                self._discard_copy()
+
+    def _replace_with(self, copy: SqliteStore) -> None:
+        """Both databases are complete and synced, so a crash may leave either."""
+        copy.close()
+        fs = OsFileSystem()
+        try:
+            for db in self._databases():
+                db.close()
+            Path(f"{self._path}{_JOURNAL}").unlink(missing_ok=True)
+            sync_directory(fs, str(self._directory))
+            copy._path.replace(self._path)
+            sync_directory(fs, str(self._directory))
+            self._open()
+        except (OSError, StorageError, *_ERRORS) as error:
+            raise SyncFailedError(
+                str(self._path), "replace", str(error), "check the disk"
+            ) from error
+        self._discard_copy()
+
+    def _discard_copy(self) -> None:
+        if self._copy is not None:
+            self._copy.close()
+        self._copy, self._uncopied = None, set()
+        if not self._read_only:
+            shutil.rmtree(self._directory / _COPY, ignore_errors=True)
+
     def close(self) -> None:
         """See `ValueStore.close`."""
+        if self._copy is not None:
+            self._discard_copy()
         for db in self._databases():
             db.close()
         self._db, self._old = None, []
@@ -285,6 +358,7 @@ class SqliteStore:
     def _set_aside(self) -> None:
         """Keep the database for reading only. Its connection also outlives a deletion."""
         self._check_data_directory()
+        self._discard_copy()
         if self._db is not None:
             self._old.insert(0, self._db)
         self._db, self.size_bytes, self.reusable_bytes = None, 0, 0

@@ -231,6 +231,14 @@ class WriteAheadLog:
         for old in dropped:
             self._remove_segment(old)
 
+    def start_segment(self) -> None:
+        """Continue in a new segment, so that `drop_before(next_index)` deletes every record so far,
+        including truncated entries. Raises DiskFullError (definite), SyncFailedError."""
+        self._check_usable()
+        self._roll_over_before(self._segment_bytes)
+        for segment in self._segments:
+            segment.max_index = min(segment.max_index, self._next_index - 1)
+
     def drop_before(self, index: int) -> int:
         """Delete the sealed segments with only indexes below `index`. Return their number.
 

@@ -33,6 +33,7 @@ EXEMPT = {
     "coord.demo": "the standard library, and its own report",
     "coord.wal": "the data directory",
     "coord.localcluster": "its own state, logs and /proc",
+    "coord.node.wiping": "its own marker",
     "coord.node.dev": "its own layout",
     "coord.runtime.machine_memory": "/proc and /sys",
     "coord.security.credentials": "checks the mode of the open file, then passes it to the reader",

@@ -89,6 +89,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     # The one place where everything is wired.
     "coord.node": (
+        "coord.history",
         "coord.histogram",
         "coord.metrics",
         "coord.backup",
@@ -254,6 +255,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
 # the folders count as the lowest, except for the entry points, which may import anything.
 FOLDER_ORDER = {
     "coord.core": (
+        "erasure",
         *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
         *("mailboxes", "schedules", "boards", "children", "cache"),
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),

@@ -9,10 +9,13 @@ from random import Random
 import pytest
 
 from coord.client import Client, Stale
+from coord.client.erasure.eraser import Eraser
+from coord.client.erasure.planning import Selection
 from coord.history import history
 from coord.values import front
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish, ids
+from tests.support.people import files_with
 from tests.support.value_machine import QUICK
 from tests.support.waiting import eventually
 
@@ -101,3 +104,30 @@ async def test_a_failover_keeps_the_history_and_a_snapshot_brings_erasures(tmp_p
         assert [run.id for run in page.runs] == [kept]
         (gap,) = page.gaps
         assert (gap.reason, gap.from_unix_ms <= finished_ms <= gap.to_unix_ms) == ("snapshot", True)
+
+
+async def test_an_erased_value_leaves_the_value_store(tmp_path: Path) -> None:
+    async with DiskNodes(tmp_path) as nodes, nodes.client() as client:
+        await nodes.serving()
+        task_id = await finish(client, payload=b"annika" * 300, retention_ms=1)
+        await eventually(lambda: files_with(nodes.data() / "values", "annika"))
+        await eventually(lambda: not nodes.nodes["n1"].server.backend.state.tasks)
+        await client.history.erase(task_id)
+        await eventually(lambda: not files_with(nodes.data() / "values", "annika"))
+
+
+async def test_a_node_restarts_with_a_log_that_a_wipe_has_emptied(tmp_path: Path) -> None:
+    async with DiskNodes(tmp_path) as nodes, nodes.client() as client:
+        await nodes.serving()
+        kept = await finish(client, payload=b"bobby" * 300)
+        await finish(client, labels={"user": "annika"}, error="annika")
+        fragment = b"nik".hex()[2:]  # the index shares the prefixes of its terms
+        await eventually(lambda: files_with(nodes.data() / "history", fragment))
+        eraser = Eraser(client._core, Selection({"user": "annika"}))
+        await eraser.wait(revision := await eraser.erase(0))
+        await nodes.stop()
+        assert not files_with(nodes.data(), "annika")
+        assert not files_with(nodes.data() / "history", fragment)
+        await nodes.serving()
+        assert (await client.history.get(kept)).input == b"bobby" * 300
+        assert (await eraser.wait(revision))[0].wiped_revision == revision

@@ -150,6 +150,9 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.History/Configure": ("operator", {}),
     "coord.v1.History/SetQueue": ("operator", {"queue": "q"}),
     "coord.v1.History/Erase": ("operator", {"task_id": "t1"}),
+    "coord.v1.Erasure/Find": ("admin", {"kind": "tasks"}),
+    "coord.v1.Erasure/Erase": ("admin", {"step": "remove", "kind": "tasks"}),
+    "coord.v1.Erasure/Status": ("reader", {}),
     "coord.v1.Schedules/Put": (
         "submitter",
         {"name": "s", "spec": {"cron": "@yearly", "task": {"queue": "q"}}},

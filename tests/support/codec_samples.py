@@ -26,6 +26,7 @@ from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cache.domain import ClearCache
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
+from coord.core.erasure.commands import Erase
 from coord.core.extensions.domain import EvictRuns
 from coord.core.fences import Fence, FencedTxn
 from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHistory
@@ -102,6 +103,7 @@ from coord.pb import (
     cluster_pb2,
     common_pb2,
     deployment_pb2,
+    erasure_pb2,
     fence_pb2,
     history_pb2,
     journal_pb2,
@@ -501,6 +503,17 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.SET_QUEUE_HISTORY: (
         history_pb2.SetQueueHistoryRequest(header=HEADER, queue="q", enabled=True),
         SetQueueHistory("q", True),
+    ),
+    K.ERASE: (
+        erasure_pb2.EraseRequest(
+            header=HEADER,
+            step="remove",
+            kind="tasks",
+            keys=["1"],
+            labels={"a": "b"},
+            everything=True,
+        ),
+        Erase("remove", "tasks", ("1",), {"a": "b"}, True),
     ),
     K.ERASE_RUNS: (
         history_pb2.EraseRunsRequest(header=HEADER, task_id="t1", queue="q"),

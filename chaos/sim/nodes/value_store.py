@@ -75,6 +75,9 @@ class SimValueStore:
         self._check_in_place()
         return False
 
+    def rewrite(self) -> bool:
+        return False
+
     @property
     def size_bytes(self) -> int:
         return sum(len(value) for _, value in self.rows.values())

@@ -17,6 +17,7 @@ from coord.core.cluster.state import level_1_since
 from coord.core.domain import CommandSpec, Domain
 from coord.core.history.state import (
     HISTORY_LEVEL,
+    WIPE_LEVEL,
     Erasure,
     HistoryTables,
     history_tables,
@@ -156,6 +157,8 @@ def _erase(ctx: Context, tables: HistoryTables, command: EraseRuns) -> Done:
     revision = ctx.next_revision()
     what = (command.task_id, command.workflow_id, command.queue, command.name)
     tables.erase(ctx, Erasure(ctx.namespace, *what))
+    if ctx.level >= WIPE_LEVEL:
+        tables.order_wipe(ctx, all_files=False)
     return Done(revision)
 
 

@@ -5,6 +5,8 @@ state so that they also reach a node that catches up by snapshot."""
 
 from __future__ import annotations
 
+from functools import lru_cache
+from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.context import Context
@@ -13,15 +15,18 @@ from coord.core.base.table import GivenRow, Row, Table
 from coord.core.state import State
 
 HISTORY_LEVEL: Final = 8
+WIPE_LEVEL: Final = 9
 _KEY: Final = 0
 _ROW_BYTES: Final = 400
+_SERIAL_BYTES: Final = 40
 _PRUNED_AT_ONCE: Final = 2  # more than one, so that the table shrinks while erasures arrive
 
 
 class HistorySettings(NamedTuple):
     """`began_wall_ms` is when the history was first enabled, or 0 if it never was, and
     `switched_wall_ms` is when `enabled` last changed. Erasures up to the revision `horizon` are no
-    longer listed."""
+    longer listed. Nodes must wipe what was erased up to the revision `wipe_values` from their
+    values and snapshots, and up to `wipe_files` from all their files."""
 
     enabled: bool = False
     retention_ms: int = 7 * 86_400_000
@@ -29,10 +34,15 @@ class HistorySettings(NamedTuple):
     began_wall_ms: int = 0
     switched_wall_ms: int = 0
     horizon: int = 0
+    wipe_values: int = 0
+    wipe_files: int = 0
 
 
 class Erasure(NamedTuple):
-    """An order to erase what was recorded before it: see coord.v1.EraseRunsRequest."""
+    """An order to erase what was recorded before it: see coord.v1.EraseRunsRequest.
+
+    `coord erase` instead names runs by `serials`, by the `terms` of their labels, or as
+    `everything` in the namespace. Their descendants are erased too."""
 
     namespace: str
     task_id: str = ""
@@ -40,13 +50,27 @@ class Erasure(NamedTuple):
     queue: str = ""
     name: str = ""
     wall_ms: int = 0
+    serials: tuple[int, ...] = ()
+    terms: tuple[str, ...] = ()
+    everything: bool = False
+
+    @property
+    def follows_links(self) -> bool:
+        """Whether this is an order of `coord erase`."""
+        return bool(self.serials or self.terms or self.everything)
+
+
+@lru_cache(4_096)
+def term(*parts: str | int) -> str:
+    """Return the search term for a namespace, the name of a field and its value."""
+    return blake2b(ascii(parts).encode(), digest_size=10).hexdigest()
 
 
 class HistoryTables:
     """The settings, the excluded queues, and the erasures by revision. `cluster` has the
     settings of the cluster."""
 
-    __slots__ = ("cluster", "erasures", "excluded", "rows", "settings")
+    __slots__ = ("cluster", "erasures", "excluded", "rows", "serial_count", "settings")
 
     def __init__(self, cluster: Table[str, int]) -> None:
         self.cluster = cluster
@@ -61,6 +85,7 @@ class HistoryTables:
         )
         # ---- derived
         self.settings = HistorySettings()
+        self.serial_count = 0  # in all erasures
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
@@ -93,10 +118,18 @@ class HistoryTables:
             return
         erasures, expired_ms = self.erasures, ctx.wall_ms - self.settings.retention_ms
         erasures.insert(ctx.revision, erasure._replace(wall_ms=ctx.wall_ms))
+        self.serial_count += len(erasure.serials)
         for _ in range(_PRUNED_AT_ONCE):
             is_full = erasures.size > ctx.limits.max_history_erasures
             if is_full or erasures[next(iter(erasures))].wall_ms < expired_ms:
-                self.put(self.settings._replace(horizon=erasures.pop_first()[0]))
+                horizon, pruned = erasures.pop_first()
+                self.serial_count -= len(pruned.serials)
+                self.put(self.settings._replace(horizon=horizon))
+
+    def order_wipe(self, ctx: Context, *, all_files: bool) -> None:
+        """Have each node remove what has been erased so far from its files."""
+        files = ctx.revision if all_files else self.settings.wipe_files
+        self.put(self.settings._replace(wipe_values=ctx.revision, wipe_files=files))
 
     def queue_deleted(self, ctx: Context, queue: str) -> None:
         """Order the erasure of a queue's recorded runs."""
@@ -112,15 +145,17 @@ def history_tables(state: State) -> HistoryTables:
 def rebuild(ctx: Context, tables: HistoryTables) -> None:
     """Derive the settings from their row."""
     tables.settings = tables.rows.get(_KEY) or HistorySettings()
+    tables.serial_count = sum([len(one.serials) for one in tables.erasures.values()])
 
 
 def tables_size(tables: HistoryTables) -> int:
     """Return the bytes of the excluded queues and the erasures."""
-    return (tables.excluded.size + tables.erasures.size) * _ROW_BYTES
+    rows = tables.excluded.size + tables.erasures.size
+    return rows * _ROW_BYTES + tables.serial_count * _SERIAL_BYTES
 
 
 def _encode_settings(key: int, settings: HistorySettings) -> Row:
-    return tuple(settings)
+    return tuple(settings) if settings.wipe_values else settings[:6]
 
 
 def _decode_settings(row: GivenRow) -> tuple[int, HistorySettings]:
@@ -136,8 +171,9 @@ def _decode_excluded(row: GivenRow) -> tuple[Name, bool]:
 
 
 def _encode_erasure(revision: int, erasure: Erasure) -> Row:
-    return (revision, *erasure)
+    return (revision, *erasure) if erasure.follows_links else (revision, *erasure[:6])
 
 
 def _decode_erasure(row: GivenRow) -> tuple[int, Erasure]:
-    return row[0], Erasure(*row[1:])
+    one = Erasure(*row[1:])
+    return row[0], one._replace(serials=tuple(one.serials), terms=tuple(one.terms))

@@ -25,6 +25,7 @@ from coord.replication.storage.writes import (
     DropBefore,
     Entry,
     ResetLog,
+    StartSegment,
     StoreBoot,
     StoreJoinState,
     StoreVote,
@@ -191,6 +192,15 @@ class EngineLog:
         del self._entries[:position]
         self.memberships.forget_before(index)
         self._emit(DropBefore(index))
+
+    def start_segment(self) -> None:
+        """Store later entries in a new file."""
+        self._emit(StartSegment())
+
+    def drop_through(self, index: int) -> None:
+        """Like `drop_before`, but the storage need not keep the base: a snapshot covers it."""
+        self.drop_before(index)
+        self._emit(DropBefore(index + 1))
 
     def reset_to(self, base: Entry, membership: Membership) -> None:
         """Replace the whole log by `base`, the last entry of an installed snapshot, with the

@@ -34,6 +34,7 @@ from coord.replication.raft.health import StoreState
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import load_in_thread
+from coord.replication.raft.snapshots.wiping import Wipe
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
 from coord.values.port import ValueStore
@@ -304,6 +305,14 @@ class PySyncObjReplicator:
         # Not at once: closing connections calls the replica, which may be at work now.
         else:
             self._driver.running_loop().call_soon(self._links.require_level, level)
+
+    def wipe(self, with_log: bool) -> Callable[[], bool]:
+        """Start to replace the snapshots, and optionally the log, with a new snapshot. Return a
+        function that reports whether the old files are gone. The node must have started."""
+        replica = self._driver.replica
+        assert replica is not None
+        wipe = replica.snapshots.wipe = Wipe(replica.context, with_log=with_log)
+        return lambda: wipe.is_done
 
     def status(self) -> ReplicaStatus:
         """See `Replicator.status`."""

@@ -11,6 +11,7 @@ from coord.replication.storage.writes import (
     DropBefore,
     Entry,
     ResetLog,
+    StartSegment,
     StoreBoot,
     StoreJoinState,
     StoreVote,
@@ -53,7 +54,9 @@ class LogWriter:
         for place, (sequence, operation) in enumerate(queue):
             if isinstance(operation, StoreVote):
                 waiting[place] = (sequence, operation)
-            elif not isinstance(operation, AppendEntry | TruncateFrom | DropBefore | Done):
+            elif not isinstance(
+                operation, AppendEntry | TruncateFrom | DropBefore | StartSegment | Done
+            ):
                 break
         if not waiting:
             return 0
@@ -107,8 +110,8 @@ class LogWriter:
                 self._wal.reset([base])
             case DropBefore(index):
                 self._wal.drop_before(index)
-            case Done():
-                pass
+            case StartSegment():
+                self._wal.start_segment()
         for _ in range(count):
             sequence, _ = queue.popleft()
         return sequence

@@ -65,6 +65,11 @@ class DropBefore:
     index: int
 
 
+@dataclass(frozen=True, slots=True)
+class StartSegment:
+    """Store later entries in a new file, so that `DropBefore` can delete all earlier ones."""
+
+
 WriteOp = (
     AppendEntry
     | TruncateFrom
@@ -73,6 +78,7 @@ WriteOp = (
     | StoreJoinState
     | StoreBoot
     | DropBefore
+    | StartSegment
     | Done
 )
 

@@ -110,6 +110,7 @@ class Backend:
     hold_back_ms: int = 250
     election_timeout_ms: int = 600
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
+    wipe_status: Callable[[], tuple[int, str, str]] | None = None  # see `coord.node.wiping`
     reads: int = 0  # since the start; backups slow down while it grows
     backups: BackupActivity = field(default_factory=BackupActivity)
     logins: Logins = field(default_factory=Logins)

@@ -30,7 +30,7 @@ from coord.client import Client
 from coord.integrations.a2a import CoordEventStream, CoordTaskStore
 from coord.testing import LocalCluster
 from tests.support.asgi import served
-from tests.support.pages import Page
+from tests.support.pages import Page, Shell
 from tests.support.rpc import local_node
 
 pytestmark = pytest.mark.slow
@@ -211,3 +211,12 @@ async def test_two_replicas_serve_through_a_leader_kill(tmp_path: Path) -> None:
         await converse(cluster.endpoints, kill_leader)
     finally:
         await asyncio.to_thread(cluster.down, 0, wipe=True)
+
+
+async def test_coord_erase_removes_an_owner(cluster: LocalCluster) -> None:
+    client, left = cluster.client, []
+    for owner in "ann/1", "ann":
+        left = await client.kv.get_prefix("a2a/")
+        await save(CoordTaskStore(client, owner_resolver=lambda _, o=owner: o), task_in(WORKING))
+    await Shell(client.endpoints).run("coord erase --thread a2a:ann --yes")
+    assert await client.kv.get_prefix("a2a/") == left != []

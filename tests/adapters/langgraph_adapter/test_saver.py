@@ -41,6 +41,7 @@ from coord.integrations.langgraph import (
     checkpoints,
 )
 from coord.testing import LocalCluster
+from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
 
@@ -578,3 +579,14 @@ async def test_old_writes_without_a_thread_are_deleted(cluster: LocalCluster) ->
     assert await saver.adelete_idle_threads(timedelta(days=1)) == 1
     (left,) = await cluster.client.kv.get_prefix("langgraph/")
     assert left.key.startswith(b"langgraph/writes/new/")
+
+
+async def test_coord_erase_removes_a_thread(cluster: LocalCluster) -> None:
+    client, left = cluster.client, None
+    graph = chain(CoordSaver(client), says("x" * 100_000))
+    for name in "ann/1 b", "ann/1":
+        left = await client.kv.get_prefix("langgraph/"), await stored(client)
+        await graph.ainvoke({"log": []}, {"configurable": {"thread_id": name}})
+    await Shell(client.endpoints).run("coord erase --thread langgraph:ann/1 --yes")
+    assert (await client.kv.get_prefix("langgraph/"), await stored(client)) == left
+    assert all(await stored(client))

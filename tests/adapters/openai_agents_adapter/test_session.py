@@ -19,6 +19,7 @@ from agentnode import Agent, NotConnectedError, gather
 from coord.client import StaleFencingTokenError
 from coord.integrations.openai_agents import CoordSession, run_agent
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
 
@@ -149,3 +150,13 @@ async def test_bad_input_is_explained() -> None:
         CoordSession("a", prefix="")  # `clear_session` would delete every key under "a/"
     with pytest.raises(NotConnectedError, match="pass a client"):
         await CoordSession("a").get_items()
+
+
+async def test_coord_erase_removes_a_session(cluster: LocalCluster) -> None:
+    client, items = cluster.client, [{"role": "user", "content": "x" * 300_000}]
+    hers, his = (CoordSession(name, client, prefix="chats") for name in ("a:b", "a:b/c"))
+    await hers.add_items(items)
+    await his.add_items(items)
+    await Shell(client.endpoints).run("coord erase --thread openai-agents@chats:a:b --yes")
+    assert (await hers.get_items(), await his.get_items()) == ([], items)
+    assert len(await client.blobs.list("chats/")) == 1

@@ -58,6 +58,7 @@ GIVEN = {
 }
 EXTRA = {
     "coord deployment move": ["--unpin"],
+    "coord erase": ["--label", "a=b"],
     "coord history erase": ["t1"],
     "coord history set": ["--budget", "1GiB"],
     "coord kv del": ["k"],

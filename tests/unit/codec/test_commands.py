@@ -148,6 +148,7 @@ def test_numbers_are_for_ever() -> None:
         "CONFIGURE_HISTORY": 270,
         "SET_QUEUE_HISTORY": 271,
         "ERASE_RUNS": 272,
+        "ERASE": 277,
         "PUT_SCHEDULE": 430,
         "PAUSE_SCHEDULE": 431,
         "RESUME_SCHEDULE": 432,

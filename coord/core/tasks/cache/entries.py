@@ -60,6 +60,8 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
         remove_entry(ctx, tables, key)
     form, content = task.options.payload_form, _content_of(tables, task)
     entry = Entry(task.serial, ctx.now_ms, expires_at_ms, form, task.result, content, commit)
+    if ctx.level >= SHARING_LEVEL:
+        entry = entry._replace(labels=task.labels)
     if not _make_room(ctx, tables, queue, key, entry):
         if ctx.level >= SHARING_LEVEL:
             task.unshared = (str(Unshared.FULL), task.serial)

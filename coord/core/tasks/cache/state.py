@@ -8,6 +8,8 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.context import Context
+from coord.core.base.request import Labels, labels_in_row
+from coord.core.base.sizes import labels_size
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
 from coord.core.base.values import Value, size_of
@@ -35,7 +37,7 @@ CandidateKey = tuple[str, str, str, bytes, int]
 
 class Entry(NamedTuple):
     """The result of the task `source`. `content` is the blob that the result points to, or 0.
-    `commit` has the facts and items of a workflow node."""
+    `commit` has the facts and items of a workflow node. `labels` are the task's, for erasure."""
 
     source: int
     stored_ms: int
@@ -44,6 +46,7 @@ class Entry(NamedTuple):
     result: Value
     content: int
     commit: Commit | None
+    labels: Labels = ()
 
 
 def _no_review(ctx: Context, task: Task) -> None:
@@ -130,6 +133,8 @@ def values_of(entry: Entry) -> list[Value]:
 def entry_size(key: EntryKey, entry: Entry) -> int:
     """Return the bytes that an entry counts for in its queue."""
     size = _ENTRY_BYTES + len(key[2]) + len(key[4]) + size_of(entry.result)
+    if entry.labels:
+        size += labels_size(entry.labels)
     if entry.commit is not None:
         for name, value in entry.commit.facts:
             size += _PART_BYTES + len(name) + (len(value) if isinstance(value, str) else 0)
@@ -149,7 +154,8 @@ def _entry_row(key: EntryKey, entry: Entry) -> Row:
     if commit is not None:
         items = tuple([(item.payload, item.fairness_key) for item in commit.items])
         parts = (commit.facts, items, commit.items_in_result)
-    return (*key, *entry[:-1], parts)
+    row = (*key, *entry[:-2], parts)
+    return (*row, entry.labels) if entry.labels else row
 
 
 def _entry_in(row: GivenRow) -> tuple[EntryKey, Entry]:
@@ -161,7 +167,8 @@ def _entry_in(row: GivenRow) -> tuple[EntryKey, Entry]:
             tuple([CommittedItem(payload, key) for payload, key in items]),
             items_in_result=items_in_result,
         )
-    entry = Entry(row[5], row[6], row[7], row[8], row[9], row[10], commit)
+    labels = labels_in_row(row[12]) if row[12:] else ()
+    entry = Entry(row[5], row[6], row[7], row[8], row[9], row[10], commit, labels)
     return (row[0], row[1], row[2], row[3], row[4]), entry
 
 

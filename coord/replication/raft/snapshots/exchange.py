@@ -21,6 +21,7 @@ from coord.replication.raft.snapshots.transfer import (
     meta_of,
 )
 from coord.replication.raft.snapshots.values import SnapshotValues
+from coord.replication.raft.snapshots.wiping import Wipe
 from coord.replication.recovery import BASE_COMMAND, membership_of
 from coord.wal import DiskFullError, SnapshotMeta, SnapshotRejectedError, SnapshotStore
 
@@ -62,6 +63,7 @@ class SnapshotExchange:
         self._state_replaced = state_replaced
         self._settle = settle
         self.latest = latest
+        self.wipe: Wipe | None = None
         self._compacted = (self._engine.commit_index, 0)  # index, and bytes of the log up to it
         self._values = SnapshotValues(machine, context.now)
         self.values, self.upkeep = self._values.values, self._values.upkeep
@@ -95,11 +97,25 @@ class SnapshotExchange:
         done, _ = self._compacted
         if index > done and self._is_due(index - done):
             self.take()
+        elif self.wipe is not None and not self.wipe.is_done:
+            self.wipe.advance(self.latest.index if self.latest else 0, self.take, self._purge_older)
         elif self._values.may_collect:
             if index > done and self.upkeep.wants_snapshot:
                 self.take()
             elif self.upkeep.wants_purge and not sent:
                 self._worker.run(lambda store: store.purge(1), self._purged)
+
+    def _purge_older(self, done: Callable[[], None]) -> None:
+        """Delete all but the latest snapshot, including the part of an abandoned transfer."""
+
+        def purged(result: Any) -> None:
+            self._purged(result)
+            if not isinstance(result, BaseException):
+                done()
+
+        self._note_compacted(self._compacted[0])
+        self._receiver.abandon()
+        self._worker.run(lambda store: store.purge(1), purged)
 
     def _purged(self, result: Any) -> None:
         if isinstance(result, BaseException):

@@ -1,0 +1,275 @@
+"""`coord erase`: the removal of a person or a tenant from the cluster and its files."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Annotated, Any, Final
+
+import typer
+
+from coord.cli.amounts import period_ms
+from coord.cli.exits import USAGE, CommandError, explain
+from coord.cli.output import note, pairs
+from coord.cli.remote import Remote, remote
+from coord.cli.tasks.bulk_actions import Yes, confirm
+from coord.client import CoordError
+from coord.client.erasure.eraser import Eraser, IncompleteError
+from coord.client.erasure.planning import Plan, Selection
+from coord.integrations.keys import thread_prefixes
+from coord.pb.erasure_pb2 import NodeErasure
+from coord.terminal.progress import progress_bar
+from coord.terminal.text import counted
+
+_SHOWN: Final = 10
+_REPORT_S: Final = 5.0
+_AGAIN: Final = "the erasure is incomplete, so run the command again"
+_OUTSIDE: Final = (
+    "backups, the disks of removed nodes, and directories that a restore or recovery set aside",
+    "logs, traces, exports, and whatever handlers have sent to other systems",
+)
+_OF_PERSON: Final = (
+    "copies in other runs, and in boards, mailboxes, topics and keys that you did not name",
+    "names in the audit log, and the names of locks, limit keys and fairness keys",
+)
+_OF_TENANT: Final = (
+    "the tenant's users, roles, tokens, quota, deployments, open sessions and their locks",
+    "names in the audit log, and the names of its queues in the list of recent erasures",
+)
+
+
+def _repeated(name: str, metavar: str, text: str) -> Any:
+    return typer.Option(name, metavar=metavar, help=f"{text}; repeatable.", show_default=False)
+
+
+def register(app: typer.Typer) -> None:
+    remote(app, "erase")(erase)
+
+
+async def erase(
+    cli: Remote,
+    label: Annotated[
+        list[str] | None, _repeated("--label", "KEY=VALUE", "Erase what has all of these labels")
+    ] = None,
+    run: Annotated[
+        list[str] | None, _repeated("--run", "ID", "Erase this task or workflow")
+    ] = None,
+    board: Annotated[list[str] | None, _repeated("--board", "NAME", "Erase this board")] = None,
+    mailbox: Annotated[
+        list[str] | None, _repeated("--mailbox", "NAME", "Erase this mailbox and its agent's runs")
+    ] = None,
+    topic: Annotated[list[str] | None, _repeated("--topic", "NAME", "Erase this topic")] = None,
+    thread: Annotated[
+        list[str] | None,
+        _repeated(
+            "--thread",
+            "ADAPTER:ID",
+            "Erase langgraph:THREAD, openai-agents:SESSION or a2a:OWNER. For a custom key prefix, "
+            "write ADAPTER@PREFIX:ID",
+        ),
+    ] = None,
+    prefix: Annotated[
+        list[str] | None,
+        _repeated("--prefix", "PREFIX", "Erase the keys and named blobs with this prefix"),
+    ] = None,
+    everything: Annotated[
+        bool, typer.Option("--all", help="Erase the whole namespace that --namespace names.")
+    ] = False,
+    grace: Annotated[
+        str,
+        typer.Option(
+            "--grace",
+            metavar="DURATION",
+            help="Time for the compensations and exit handlers of cancelled workflows.",
+        ),
+    ] = "10s",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be erased, and change nothing.")
+    ] = False,
+    yes: Yes = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until no node's files hold the erased data.")
+    ] = False,
+) -> None:
+    """Erase a person or a tenant from the cluster and from its nodes' files.
+
+    This removes the matching runs with their descendants, history, output, cached results, blobs
+    and workflow boards, and the matching agents and schedules. Running ones are cancelled first.
+    The command exits with 1 if the erasure is incomplete, and can be repeated."""
+    given = {"runs": run, "boards": board, "mailboxes": mailbox, "topics": topic}
+    prefixes = [*(prefix or ()), *[key for one in thread or () for key in thread_prefixes(one)]]
+    names = {kind: found for kind, found in given.items() if found}
+    selection = _checked(cli, Selection(_labels(label or []), names, prefixes, everything))
+    grace_s = period_ms(grace, "--grace") / 1000
+    async with cli.client() as client:
+        eraser = Eraser(client._core, selection)
+        with _progress(eraser):
+            plan = await eraser.scan()
+        limits = [*_unattributed(eraser), *(_OF_TENANT if everything else _OF_PERSON), *_OUTSIDE]
+        history = await client.history.status()
+        if not everything and (history.gaps or history.excluded_queues or not history.enabled):
+            limits.insert(0, "unlabelled descendants of purged runs that the history lacks")
+        _warn(eraser, plan, thread or [])
+        if dry_run:
+            _report(cli, eraser, plan.keys(), limits, None)
+            return
+        if not yes:
+            question = f"Permanently erase {_summary(plan.keys())}"
+            confirm(cli, question if plan.keys() else "Nothing matches. Wipe the nodes' files")
+        nodes = await _erase(eraser, grace_s, wait=wait)
+    _report(cli, eraser, eraser.removed, limits, nodes)
+    _conclude(eraser, nodes)
+
+
+def _labels(given: list[str]) -> dict[str, str]:
+    labels = pairs(given, "--label")
+    if len(labels) < len(set(given)):
+        raise CommandError("--label has one key twice; erase one person at a time", USAGE)
+    return labels
+
+
+def _checked(cli: Remote, selection: Selection) -> Selection:
+    """An unset shell variable must not widen a selection."""
+    names = [one for names in selection.names.values() for one in names]
+    texts = [*selection.labels.values(), *names, *selection.prefixes]
+    if not all(texts):
+        raise CommandError("a label value, name or prefix is empty", USAGE)
+    if not selection.everything:
+        if not texts:
+            raise CommandError("specify what to erase, such as --label user=ann", USAGE)
+        return selection
+    if texts:
+        raise CommandError("--all erases a whole namespace, so it takes no other selection", USAGE)
+    if not cli.given_namespace:
+        raise CommandError("--all needs --namespace NAME on the command line", USAGE)
+    return Selection(prefixes=[f"{cli.given_namespace}/"], everything=True)
+
+
+async def _erase(eraser: Eraser, grace_s: float, *, wait: bool) -> dict[str, str]:
+    """Return the state of each node, if the command waits for them."""
+    try:
+        with _progress(eraser):
+            revision = await eraser.erase(grace_s)
+            nodes = await eraser.wait(revision) if wait else []
+    except IncompleteError as error:
+        raise CommandError(f"{error}; {_AGAIN}") from error
+    except CoordError as error:
+        raise CommandError(f"{explain(error)}; {_AGAIN}", explain(error).code) from error
+    except asyncio.CancelledError:
+        note(f"interrupted; {_AGAIN}")
+        raise
+    return {one.id: _state(one, revision) for one in nodes}
+
+
+def _state(node: NodeErasure, revision: int) -> str:
+    return "wiped" if node.wiped_revision >= revision else node.problem or "down"
+
+
+@contextmanager
+def _progress(eraser: Eraser) -> Iterator[None]:
+    reported_at = time.monotonic()
+
+    def report(done: int, text: str, total: int | None) -> None:
+        nonlocal reported_at
+        if time.monotonic() - reported_at >= _REPORT_S:
+            reported_at = time.monotonic()
+            note(text)
+
+    with progress_bar("searching", None) as show:
+        eraser.show = show if sys.stderr.isatty() else report
+        yield
+
+
+def _warn(eraser: Eraser, plan: Plan, threads: list[str]) -> None:
+    for kind, name in sorted(eraser.planner.missing):
+        note(f"found no {kind} named {name!r}")
+    used = {one.name for one in plan.records.get("key_prefixes", ())}
+    for thread in threads:
+        if used.isdisjoint(thread_prefixes(thread)):
+            note(f"found no thread {thread!r}")
+    if running := sum(run.running for run in plan.runs):
+        note(f"this cancels {counted(running, 'unfinished run')}")
+    if others := [run.name for run in plan.runs if run.differs and not run.matches]:
+        note(f"this includes descendants with another value of the label: {_some(others)}")
+    if used:
+        note("this compacts the key history, so earlier versions of all keys become unreadable")
+
+
+def _unattributed(eraser: Eraser) -> Iterator[str]:
+    for kind, queues in eraser.planner.unattributed().items():
+        yield (
+            f"{_counted(len(queues), kind)} whose runs are no longer known, until they expire "
+            f"(queues: {_some(queues)})"
+        )
+
+
+def _report(
+    cli: Remote,
+    eraser: Eraser,
+    keys: Mapping[str, set[str]],
+    limits: list[str],
+    nodes: dict[str, str] | None,
+) -> None:
+    """`nodes` is None for a dry run."""
+    if eraser.enclosing:
+        parents = _some(eraser.enclosing)
+        limits = [f"inputs and results in parents outside the selection: {parents}", *limits]
+    if eraser.blocked:
+        limits = [f"runs that a running parent still needs: {_some(eraser.blocked)}", *limits]
+    if cli.out.is_json:
+        cli.out.json(
+            {
+                "dry_run": nodes is None,
+                "counts": {kind: len(found) for kind, found in keys.items()},
+                "nodes": nodes or {},
+                "running_parents": sorted(eraser.blocked),
+                "other_parents": sorted(eraser.enclosing),
+                "not_reached": limits,
+            }
+        )
+        return
+    cli.out.line(f"{'would erase' if nodes is None else 'erased'} {_summary(keys)}")
+    for node_id, state in (nodes or {}).items():
+        cli.out.line(f"node {node_id}: {state}")
+    cli.out.line("not reached:")
+    for limit in limits:
+        cli.out.line(f"  - {limit}")
+
+
+def _conclude(eraser: Eraser, nodes: Mapping[str, str]) -> None:
+    if eraser.aborted:
+        note("compensations or exit handlers did not finish within --grace, and were cancelled")
+    if not nodes:
+        note("the nodes wipe their files in the background; repeat with --wait to confirm that")
+    problems = [
+        f"node {node_id} is down, and keeps the data until it returns"
+        if state == "down"
+        else f"node {node_id} {state}"
+        for node_id, state in nodes.items()
+        if state != "wiped"
+    ]
+    if eraser.blocked:
+        problems.append(
+            f"running parents still need selected runs ({_some(eraser.blocked)}): let them finish, "
+            "or add them with --run"
+        )
+    if problems:
+        raise CommandError("; ".join([*problems, _AGAIN]))
+
+
+def _summary(keys: Mapping[str, set[str]]) -> str:
+    return ", ".join([_counted(len(found), kind) for kind, found in keys.items()]) or "nothing"
+
+
+def _counted(count: int, kind: str) -> str:
+    singular = kind.replace("xes", "x").replace("ies", "y").removesuffix("s")
+    return f"{count:,} {singular if count == 1 else kind}".replace("_", " ")
+
+
+def _some(names: Iterable[str]) -> str:
+    ordered = sorted(set(names))
+    more = f" and {len(ordered) - _SHOWN:,} more" if len(ordered) > _SHOWN else ""
+    return ", ".join(ordered[:_SHOWN]) + more

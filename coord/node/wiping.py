@@ -1,0 +1,130 @@
+"""The background job that removes erased data from a node's files.
+
+The order to wipe is in the replicated state, so it also reaches a node that was down. The node
+records the last order that it has completed, and starts an interrupted one again."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import structlog
+
+from coord.core.base.request import Event
+from coord.history.history import History
+from coord.history.store import Store
+from coord.runtime.parts import Part
+from coord.values.errors import StoreReplacedError
+from coord.values.front import Values
+from coord.values.port import ValueStore
+from coord.wal.errors import SyncFailedError
+
+_POLL_S: Final = 0.05
+_RETRY_S: Final = 5.0
+_REST: Final = 10.0  # after a wipe, in times its duration; only `coord erase` cuts this short
+
+log = structlog.get_logger("coord.node")
+
+
+class Wiper(Part):
+    """`wipe_replica(with_log)` starts to replace the snapshots and the log, and returns a function
+    that reports whether it has finished. `marker` is the file with the completed revision."""
+
+    def __init__(
+        self,
+        history: History,
+        values: Values,
+        wipe_replica: Callable[[bool], Callable[[], bool]],
+        marker: Path,
+    ) -> None:
+        self._history = history
+        self._values = values
+        self._wipe_replica = wipe_replica
+        self._marker = marker
+        self._wiped = 0
+        self._activity = self._problem = ""
+        self._ordered = asyncio.Event()
+
+    def status(self) -> tuple[int, str, str]:
+        """Return the completed revision, the current activity and the last problem."""
+        return self._wiped, self._activity, self._problem
+
+    def on_applied(self, events: Iterable[Event]) -> None:
+        """See `Part.on_applied`."""
+        if self._history.tables.settings.wipe_values > self._wiped:
+            self._ordered.set()
+
+    def on_restored(self) -> None:
+        """See `Part.on_restored`."""
+        self._ordered.set()
+
+    async def run(self) -> None:
+        """Carry out orders until this is cancelled."""
+        with suppress(OSError, ValueError):
+            wiped = int(await asyncio.to_thread(self._marker.read_text))
+            # A wipe leaves a snapshot with its order, so a higher number is from another cluster.
+            self._wiped = wiped if wiped <= self._history.tables.settings.wipe_values else 0
+        now, rest_until = asyncio.get_running_loop().time, 0.0
+        while True:
+            settings, began = self._history.tables.settings, now()
+            all_files = settings.wipe_files > self._wiped
+            if settings.wipe_values <= self._wiped:
+                self._ordered.clear()
+                await self._ordered.wait()
+            elif all_files or began >= rest_until:
+                await self._attempt(settings.wipe_values, all_files=all_files)
+                rest_until = now() + _REST * (now() - began)
+            else:
+                await asyncio.sleep(_POLL_S)
+
+    async def _attempt(self, revision: int, *, all_files: bool) -> None:
+        try:
+            await self._wipe(all_files=all_files)
+            await asyncio.to_thread(self._marker.write_text, f"{revision}\n")
+        except Exception as error:  # the node keeps serving
+            self._problem = f"cannot wipe {self._activity}: {error}"
+            log.warning("erasure.wipe_failed", why=self._problem)
+            await asyncio.sleep(_RETRY_S)
+        else:
+            self._wiped, self._activity, self._problem = revision, "", ""
+            log.info("erasure.wiped", revision=revision)
+
+    async def _wipe(self, *, all_files: bool) -> None:
+        """Values come last, because the history and the snapshots keep them alive."""
+        self._activity = "the run history"
+        numbers = await self._history.read(Store.numbers)  # a read applies the erasures first
+        for number in numbers if all_files else ():
+            await self._history.read(partial(Store.compact, number=number))
+        self._activity = "the log and snapshots"
+        await _until(self._wipe_replica(all_files))
+        self._activity = "the values that a backup or transfer may be reading"
+        is_swept = self._values.inventory.watch_sweep()
+        await _until(is_swept)
+        await self._on_store(lambda store: None)  # a failed deletion reopens the sweep
+        await _until(is_swept)
+        self._activity = "the value store"
+        now = asyncio.get_running_loop().time
+        began = now()
+        while await self._on_store(lambda store: store.rewrite()):
+            await asyncio.sleep(now() - began)
+            began = now()
+
+    async def _on_store(self, job: Callable[[ValueStore], Any]) -> Any:
+        outcomes: asyncio.Queue[Any] = asyncio.Queue(1)
+        assert self._values.worker is not None
+        self._values.worker.run(job, outcomes.put_nowait)
+        outcome = await outcomes.get()
+        if isinstance(outcome, StoreReplacedError | SyncFailedError):
+            self._values.store_failed(outcome)
+        if isinstance(outcome, BaseException):
+            raise outcome
+        return outcome
+
+
+async def _until(condition: Callable[[], bool]) -> None:
+    while not condition():  # noqa: ASYNC110 - the replica has no notifications
+        await asyncio.sleep(_POLL_S)
