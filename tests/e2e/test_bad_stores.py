@@ -24,7 +24,7 @@ async def work_until(client: Client, node: str, holds: Callable[[str, set[str]],
         while True:
             with contextlib.suppress(CoordError):
                 task = await client.tasks.submit("q", os.urandom(20_000), timeout_ms=500)
-                await client.tasks.cancel(task.id, timeout_ms=500)
+                await client.tasks.cancel(task.task_id, timeout_ms=500)
             status = await client.cluster.status()
             (member,) = [one for one in status.members if one.id == node]
             if status.leader and member.reachable and holds(status.leader, set(member.alarms)):

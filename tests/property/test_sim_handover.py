@@ -35,11 +35,9 @@ def test_a_leader_hands_over_unless_its_store_is_not_watched(
 ) -> None:
     assert failure(kind) == ""
     monkeypatch.setattr(LeadershipTransfer, "others_keep_more", lambda self: False)
-    fault_of = Health._fault_of
 
-    def overlooking(self: Health, watch: Any, now: float) -> object:
-        fault = fault_of(self, watch, now)
-        return None if kind.startswith(watch.name) else fault
+    def overlooking(self: Health, watch: Any, now: float) -> None:
+        watch.report()
 
     monkeypatch.setattr(Health, "_fault_of", overlooking)
     assert "still leads" in failure(kind)
