@@ -140,7 +140,7 @@ class ClaimLine:
         """Make one call for all of them, under one sequence however often it is repeated."""
         deadline = latest([waiting.deadline for waiting in asked])
         left_s = min([waiting.waits_until_s for waiting in asked]) - clock.now_s()
-        wait_ms = max(0, min(int(left_s * 1_000), clock.poll_ms()))
+        wait_ms = max(0, min(math.ceil(left_s * 1_000), clock.poll_ms()))
         while True:
             session = await self._keeper.get(deadline)
             try:
