@@ -19,6 +19,7 @@ from coord.client.types import (
     PlacementPolicy,
     QueueInfo,
     RetentionPolicy,
+    TaskState,
 )
 from coord.pb import activity_pb2, common_pb2
 from coord.pb import task_pb2 as pb
@@ -30,6 +31,9 @@ LIST_QUEUES = ClientMethod(
 )
 QUEUE_STATS = ClientMethod(_SERVICE + "QueueStats", pb.QueueStatsRequest, pb.QueueStatsResponse)
 PAUSE_QUEUE = ClientMethod(_SERVICE + "PauseQueue", pb.PauseQueueRequest, pb.PauseQueueResponse)
+SET_PRIORITY = ClientMethod(
+    "/coord.v1.Tasks/SetPriority", pb.SetTaskPriorityRequest, pb.SetTaskPriorityResponse
+)
 SET_QUEUE = ClientMethod(_SERVICE + "SetQueue", pb.SetQueueRequest, pb.SetQueueResponse)
 DELETE_QUEUE = ClientMethod(_SERVICE + "DeleteQueue", pb.DeleteQueueRequest, pb.DeleteQueueResponse)
 CLEAR_CACHE = ClientMethod(_SERVICE + "ClearCache", pb.ClearCacheRequest, pb.ClearCacheResponse)
@@ -261,3 +265,23 @@ def _queue(info: pb.QueueInfo) -> QueueInfo:
         evictable_tasks=info.evictable_tasks,
         evictable_bytes=info.evictable_bytes,
     )
+
+
+class TaskPriorities:
+    """The method of `Tasks` that moves a task within its queue."""
+
+    _core: ClientContext
+
+    async def set_priority(
+        self, task_id: str, priority: int, *, timeout_ms: int | None = None
+    ) -> TaskState:
+        """Change the priority of an unfinished task, or of its whole gang, and return its state.
+        Higher values run first. A running task is not interrupted: the priority applies when it is
+        next queued. Raises FailedPreconditionError (TASK_FINISHED) if the task has finished."""
+        if not isinstance(priority, int):
+            raise TypeError(f"priority must be an integer, not {type(priority).__name__}")
+
+        def build(header: common_pb2.RequestHeader) -> pb.SetTaskPriorityRequest:
+            return pb.SetTaskPriorityRequest(header=header, task_id=task_id, priority=priority)
+
+        return TaskState((await self._core.write(SET_PRIORITY, build, timeout_ms)).state)
