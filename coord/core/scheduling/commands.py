@@ -38,7 +38,13 @@ from coord.core.scheduling.invariants import check
 from coord.core.scheduling.limits import limits, rates
 from coord.core.scheduling.limits.breakers import Breaker
 from coord.core.scheduling.limits.budgets import LimitBudget
-from coord.core.scheduling.limits.keys import begin_rekeying, look, pause_key, rebuild_keys
+from coord.core.scheduling.limits.keys import (
+    begin_rekeying,
+    look,
+    pause_key,
+    rebuild_keys,
+    refresh_first_keys,
+)
 from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import MAX_AMOUNT, MAX_COUNT, check_amounts
@@ -195,6 +201,7 @@ def _set_keyed(ctx: Context, tables: SchedulingTables, limit: Limit, wanted: Lim
     limit.rate = limit.budget = limit.breaker = None
     limits.adopt(limit, wanted, ctx.now_ms)
     begin_rekeying(ctx, tables, limit.name, before)
+    refresh_first_keys(ctx, tables, limit)
 
 
 def limit_in(name: Name, command: SetLimit) -> Limit:

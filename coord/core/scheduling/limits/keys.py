@@ -41,6 +41,7 @@ DEPTH_LABEL: Final = "coord/depth/"
 
 OVERRIDES_LEVEL: Final = 9
 
+_REFRESHED_FIRST: Final = 32
 _RECHECK_MS: Final = 60_000  # a key is not notified when its waiting tasks are cancelled
 _NEVER: Final = 1 << 62
 _AS_NEW: Final = Moment(_NEVER, 0)  # nothing is owed by then, and nothing was spent
@@ -296,6 +297,16 @@ def refresh(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
         look(ctx, tables, name)
     elif waiting is not None:
         _tell(ctx, tables, waiting)
+
+
+def refresh_first_keys(ctx: Context, tables: SchedulingTables, limit: Limit) -> None:
+    """Apply a changed budget to a few keys immediately, so that the next claim already sees it.
+    The following entries reach the other keys."""
+    if limit.budget is not None and ctx.level >= OVERRIDES_LEVEL:
+        low, high = (limit.name, limit.by, ""), (limit.name, limit.by + "\0", "")
+        names = tables.limit_keys.keys_between(low, high, inclusive=(True, False))
+        for name in list(islice(names, _REFRESHED_FIRST)):
+            refresh(ctx, tables, name)
 
 
 def move_use(

@@ -19,7 +19,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "bulk-retry-repeats-a-second-failure",
         "coord/core/bulk/rules.py",
-        "run.serial if action == Action.CANCEL else run.mod_revision",
+        "run.serial if is_unfinished else run.mod_revision",
         "run.serial",
         f"{_TESTS}::test_repeating_a_retry_does_not_retry_a_second_failure",
     ),

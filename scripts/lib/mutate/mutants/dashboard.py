@@ -40,8 +40,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "bulk-action-reaches-later-runs",
         "coord/web/dashboard/pages/bulk.py",
-        "_conditions(where), revision, total)",
-        "_conditions(where), 2**62, total)",
+        "_conditions(where), revision, total,",
+        "_conditions(where), 2**62, total,",
         "tests/unit/web/dashboard/test_run_pages.py",
     ),
 )
