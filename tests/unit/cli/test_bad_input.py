@@ -54,6 +54,7 @@ GIVEN = {
     "after": "1",
     "limit": "2",
     "parties": "2",
+    "priority": "-2",
     "request_id": "7",
 }
 EXTRA = {
@@ -69,6 +70,7 @@ EXTRA = {
     "coord queue set": ["--retention-policy", "refuse"],
     "coord schedule backfill": ["--from", "1h"],
     "coord schedule put": ["--every", "1h", "--queue", "q"],
+    "coord task bulk priority": ["--all"],
     "coord task resolve": ["--all", "--keep"],
     **{
         f"coord {kind} bulk {action}": ["--all"]
