@@ -123,6 +123,7 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
             return {"task_id": task.task_id, "fencing_token": task.fencing_token}
 
         await ask(admin, "Scheduling/SetLimit", name="money", budget={"amount": 1_000})
+        await ask(admin, "Scheduling/SetLimit", name="plan", budget={"amount": 9}, by="tenant")
         await ask(admin, "Scheduling/SetLimit", name="each", slots=1, by="tenant")
         await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}] * 3)
         if node.node.server.state_machine.state.level >= 8:
@@ -284,7 +285,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Waits/ListApprovals", task),
         ("Waits/Signal", {**task, "name": "s", "signal_id": "1"}),
         ("Scheduling/SetLimit", {"name": "money", "slots": 1}),
-        ("Scheduling/SetKeyBudget", {"name": "money", "key": "k", "amount": 1}),
+        ("Scheduling/SetKeyBudget", {"name": "plan", "key": "k", "amount": 1}),
         ("Scheduling/DeleteLimit", {"name": "money"}),
         ("Scheduling/PauseLimit", {"name": "money", "for_ms": 1_000}),
         ("Scheduling/ListLimits", {"name": "money"}),
