@@ -95,7 +95,7 @@ def beyond_status(known: Known) -> Cases:
     """A role in any namespace may read the status of the cluster."""
     status = re.compile(
         r"Cluster/(Diagnose|NodeDigest|ListMembers|GetLevel|GetQuota|GetNamespaceQuota)$"
-        r"|History/Status$"
+        r"|(History|Erasure)/Status$"
     )
     return [one for one in all_cases(known) if not status.match(one[0])]
 

@@ -105,11 +105,11 @@ async def erase(
     selection = _checked(cli, Selection(_labels(label or []), names, prefixes, everything))
     grace_s = period_ms(grace, "--grace") / 1000
     async with cli.client() as client:
+        history = await client.history.status()
         eraser = Eraser(client._core, selection)
         with _progress(eraser):
             plan = await eraser.scan()
         limits = [*_unattributed(eraser), *(_OF_TENANT if everything else _OF_PERSON), *_OUTSIDE]
-        history = await client.history.status()
         if not everything and (history.gaps or history.excluded_queues or not history.enabled):
             limits.insert(0, "unlabelled descendants of purged runs that the history lacks")
         _warn(eraser, plan, thread or [])

@@ -60,4 +60,25 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "if counts[key] < 2 * _ONE:",
         _STORE,
     ),
+    mutant(
+        "erasure-removes-parents-first",
+        "coord/client/erasure/eraser.py",
+        "reversed(plan.runs)",
+        "plan.runs",
+        "tests/unit/testing/test_erase.py::test_an_interrupted_erasure_can_be_repeated",
+    ),
+    mutant(
+        "erasure-breaks-a-running-parent",
+        "coord/client/erasure/planning.py",
+        "if run.needed and (is_inside or parent in spared):",
+        "if False:",
+        "tests/unit/testing/test_erase.py::test_a_running_parent_of_others_is_not_broken",
+    ),
+    mutant(
+        "wipe-keeps-the-log",
+        "coord/replication/raft/snapshots/wiping.py",
+        "log.start_segment()",
+        "pass",
+        "tests/integration/test_history.py::test_a_node_restarts_with_a_log_that_a_wipe_has_emptied",
+    ),
 )
