@@ -19,6 +19,7 @@ from agentnode.base.ports import (
     OutputApi,
     WaitsApi,
 )
+from agentnode.base.task_warnings import TaskWarnings
 from agentnode.errors import TaskCancelledError
 from coord.client import Client
 
@@ -59,6 +60,7 @@ class ContextServices:
     draining: Callable[[], bool]
     client: Callable[[], Client]
     loop_thread: int = field(default_factory=threading.get_ident)
+    warnings: TaskWarnings = field(default_factory=TaskWarnings)
     # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
     lend_slot: LendSlot = keep_slot
     observe: Callable[[Observation], None] | None = None

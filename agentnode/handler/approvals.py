@@ -19,11 +19,13 @@ from agentnode.errors import (
     ApprovalRejectedError,
     InsideStepError,
     PermanentError,
+    ReplayError,
     TaskCancelledError,
     WaitTimeoutError,
 )
 from agentnode.handler.approval_content import Content
 from agentnode.replay.calls import Call, wait_of
+from agentnode.replay.changes.rounds import STALE_APPROVAL, is_of_another_round
 from agentnode.replay.commands import command_of, perform, perform_blocking
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions, duration_of
@@ -112,10 +114,16 @@ class Approval:
             except InvalidArgumentError as error:
                 raise PermanentError(f"approval {name!r} cannot be requested: {error}") from None
 
-        call = self._call(name, content)
+        run, call = self._run, self._call(name, content)
+        has_resumed, checkpoint = run.has_resumed, run.checkpoint
         if self._on_loop is None:
-            return await perform(self._run, call, self._origin, send)
-        return perform_blocking(self._run, call, self._origin, send, self._on_loop)
+            entry = await perform(run, call, self._origin, send)
+        else:
+            entry = perform_blocking(run, call, self._origin, send, self._on_loop)
+        is_replayed = not self._key
+        if has_resumed and is_replayed and is_of_another_round(entry.stored_key, checkpoint):
+            run.break_with(ReplayError(f"approval {name!r} {STALE_APPROVAL}"))
+        return entry
 
     async def _wait(self, request: JournalEntry) -> JournalEntry:
         run, terms, signals = self._run, json.loads(request.detail), (request.signal,)

@@ -27,7 +27,7 @@ from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.handler.messages import note_key_read
-from agentnode.replay.checkpoints.rounds import UNCOUNTED_CHARGE
+from agentnode.replay.changes.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
@@ -252,8 +252,7 @@ class BaseContext:
             warn_uncounted(self._held, str(limit))
             return
         run = self._run
-        has_resumed = run.has_read_checkpoint and self._held.claim.checkpoint
-        if has_resumed and run.journal.inherited and not in_step:
+        if run.has_resumed and run.journal.inherited and not in_step:
             run.warn_once("charge", UNCOUNTED_CHARGE)
         limit_use.note_charge(self._held, limit)
         with suppress(TaskCancelledError):

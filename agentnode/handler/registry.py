@@ -19,7 +19,6 @@ from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_byt
 from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
-from agentnode.replay.checkpoints.loops import read_loops
 from agentnode.replay.marks import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
@@ -255,7 +254,6 @@ class Registry:
                     f"{other.name!r} and {handler.name!r} both handle tasks of type {name!r}:"
                     " remove the alias"
                 )
-        read_loops(handler.function)
         if self._parks:
             handler = replace(handler, source=source_mark(handler.function, self.version))
         self._handlers[handler.name] = handler

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple
 
-from agentnode.replay.checkpoints.loops import LoopCall
 from agentnode.replay.hints import (
     Code,
     Describer,
@@ -67,7 +66,6 @@ class Origin(NamedTuple):
     cleanup: bool
     inside: str  # the part of the call's identity that names the enclosing step
     order: int  # counts the branch's calls of this function, or else those from this site
-    loop: LoopCall | None = None  # set once the handler has read its checkpoint
 
 
 class Branches:

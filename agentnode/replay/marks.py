@@ -1,7 +1,7 @@
 """Marks: what an entry's key records for the detection of changed code and skipped rounds.
 
-Most entries have no marks. They follow the last hint, where a worker of 0.3.0 preserves
-them without knowing them."""
+Unlike hints, marks never select an entry, and most entries have none. They follow the last hint,
+where a worker of 0.3.0 preserves them without knowing them."""
 
 from __future__ import annotations
 
@@ -18,13 +18,12 @@ SEPARATOR: Final = "."
 
 
 class Marks(NamedTuple):
-    """The marks of a call without a key. A wait has only those about checkpoints."""
+    """The marks of a call without a key. A wait has only `checkpoint`."""
 
     order: str = ""  # its number among concurrent calls, which may finish in any order
     scope: str = ""  # stands for the enclosing step
     checkpoint: str = ""  # stands for the checkpoint at its start
     source: str = ""  # stands for the source code; only the first call after a deploy has it
-    resumable: str = ""  # "r" if the handler had read its checkpoint, so a later run may skip it
 
     def __str__(self) -> str:
         return SEPARATOR.join(("", *self)).rstrip(SEPARATOR)
@@ -33,7 +32,7 @@ class Marks(NamedTuple):
 @functools.lru_cache(64)
 def marks_in(text: str) -> Marks:
     """Return the marks that `str` has written."""
-    return Marks(*text.split(SEPARATOR)[1:6])
+    return Marks(*text.split(SEPARATOR)[1:5])
 
 
 def scope_mark(inside: str) -> str:

@@ -108,16 +108,6 @@ class Matcher:
         request = Request(call, address, callers)
         return request if self._left[groups[-1]] and not call.named else self._new(request)
 
-    def skip(self, slots: Sequence[Slot], following: Slot | None) -> None:
-        """Count recorded calls that this run will not make. `following` is the next equal one."""
-        for slot in slots:
-            groups = groups_of(slot.address)
-            self._left[groups[-1]] -= 1
-            for group, count in zip(groups, slot.address.counts, strict=True):
-                self._counts[group] = max(self._counts[group], count)
-        if following is not None:  # after a deploy, its hints differ from those of the others
-            self._counts[groups_of(following.address)[0]] = following.address.counts[0] - 1
-
     def choose(self, request: Request) -> Slot:
         """Return the slot that the order of the calls selects, or a new one."""
         call, address, _ = request

@@ -10,8 +10,6 @@ from collections.abc import Awaitable, Callable, Coroutine
 from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, NoReturn
 
-import structlog
-
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.limits import note_step
 from agentnode.base.outcome import (
@@ -42,8 +40,7 @@ from agentnode.replay.calls import Call, Kind, has_changed_arguments, name_of
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.changes.guard import Guard
 from agentnode.replay.changes.past import CHILD
-from agentnode.replay.checkpoints.loops import current_loop_call
-from agentnode.replay.checkpoints.rounds import DROPPED_OUTPUT, STALE_ROUND, Rounds
+from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
@@ -119,8 +116,7 @@ class Run:
         self.source = self._new_source = source if held.claim.feature_level >= WAITS_LEVEL else ""
         self.guard: Guard | None = None
         self.checkpoint = checkpoint_mark(held.claim.checkpoint)
-        self.has_read_checkpoint = False
-        self._rounds: Rounds | None = None
+        self.has_resumed = False  # the handler has read a checkpoint of an earlier run
         self.has_uncommitted_steps = False
         self.running_effects: set[asyncio.Future[None]] = set()
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
@@ -241,7 +237,7 @@ class Run:
         finally:
             if self.output is not None:
                 self.output.close()
-                if self._rounds is not None and self.output.has_dropped:
+                if self.has_resumed and self.output.has_dropped:
                     self.warn_once("output", DROPPED_OUTPUT)
             self.branches.close()
             self._raised.clear()
@@ -283,19 +279,16 @@ class Run:
         """Return where the current call is made. A step passes its function."""
         scope = current_step()
         own = scope if scope is not None and scope.owner is self else None
-        origin = self.branches.origin(own, "" if function is None else name_of(function))
-        return origin if self._rounds is None else origin._replace(loop=current_loop_call())
+        return self.branches.origin(own, "" if function is None else name_of(function))
 
     def read_checkpoint(self) -> bytes:
         """Return the checkpoint. From now on, the handler may skip recorded calls."""
         data = self.held.claim.checkpoint
         with self._lock:
-            if data and not self.has_read_checkpoint:
-                mark = checkpoint_mark(data)
-                self._rounds = Rounds(self.history, self._matcher, self.branches, mark)
+            if data and not self.has_resumed:
+                self.has_resumed = True
                 if self.guard is not None:
                     self.guard.past.skip_to_checkpoint()
-            self.has_read_checkpoint = True
         return data
 
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
@@ -329,8 +322,6 @@ class Run:
         with self._lock:
             if is_exclusive and (call.kind, call.identity) in self._exclusive:
                 raise StepRunningError(call.identity)
-            if self._rounds is not None and not call.named:
-                self._rounds.skip_before(call, origin, self.checkpoint)
             try:
                 found = self._matcher.count(call, hints, origin.callers)
             except ReplayError as error:
@@ -347,19 +338,20 @@ class Run:
         return found
 
     def _marks(self, call: Call, origin: Origin) -> str:
-        resumable = "r" if self.has_read_checkpoint else ""
         if not self.source or call.kind is not Kind.STEP:
-            return resumable and str(Marks(checkpoint=self.checkpoint, resumable=resumable))
+            return self.checkpoint and str(Marks(checkpoint=self.checkpoint))
         order = "" if self.in_threads or self.branches.alone else str(origin.order)
-        if not (order or origin.inside or self.checkpoint or self._new_source or resumable):
+        if not (order or origin.inside or self.checkpoint or self._new_source):
             return ""
         scope = scope_mark(origin.inside)
-        return str(Marks(order, scope, self.checkpoint, self._new_source, resumable))
+        return str(Marks(order, scope, self.checkpoint, self._new_source))
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit | None:
         """Note that a call has got its slot. Return what the guard needs, if there is one."""
-        if self._rounds is not None and self._rounds.may_be_stale(slot, origin, self.checkpoint):
-            self.warn_once("round", f"{call} {STALE_ROUND}")
+        if self.has_resumed and not call.named:
+            is_recorded = slot.failure or slot.deadline_ms or self.history.outcome(slot)
+            if is_recorded and is_of_another_round(slot.key, self.checkpoint):
+                self.warn_once(f"round {origin.site}", f"{call} {STALE_ROUND}")
         if self.guard is None and not (origin.cleanup and self.source):
             return None
         with self._lock:
@@ -428,10 +420,10 @@ class Run:
             )
 
     def warn_once(self, subject: str, text: str) -> None:
-        """Log a warning, unless this run has already logged one on the subject."""
+        """Report a warning, unless this run has already reported one on the subject."""
         if subject not in self._warned:
             self._warned.add(subject)
-            structlog.get_logger("agentnode.task").warning(text, **self.held.log_fields)
+            self.services.warnings.warn(self.held, subject, text)
 
     def replay_output(self, slot: Slot) -> None:
         """Restore the durable output of a call that does not run again."""

@@ -12,7 +12,6 @@ from tests.architecture.test_import_arrows import module_name, modules_in
 # Modules, or whole packages, that read something other than a user's file.
 EXEMPT = {
     "agentnode.base.identity": "a pipe from the parent process",
-    "agentnode.replay.checkpoints.loops": "parses a module that Python has loaded",
     "agentnode.replay.marks": "hashes a module that Python has loaded",
     "agentnode.worker.orphans": "/proc",
     "chaos.about": "/proc",

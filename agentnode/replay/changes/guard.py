@@ -202,8 +202,7 @@ class Guard:
     async def _compare_with_skipped(self, visit: Visit) -> None:
         """A new call after a checkpoint is usually the next piece of work. It is a change only if
         the run then replays a commitment, which `_check_skipped` detects."""
-        is_next_round = visit.origin.loop is not None or visit.origin.site in self._after_skip
-        if is_next_round or visit.slot.scope in self._accepted:
+        if visit.origin.site in self._after_skip or visit.slot.scope in self._accepted:
             return
         self._after_skip[visit.origin.site] = visit
         found = self._comparison.before_checkpoint(visit, self.past.horizon)

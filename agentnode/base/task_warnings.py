@@ -1,0 +1,36 @@
+"""Warnings about a handler's code, which would otherwise repeat in every one of its tasks."""
+
+from __future__ import annotations
+
+import math
+import threading
+from typing import Final
+
+import structlog
+
+from agentnode.base.held import HeldTask
+from coord import clock
+
+_INTERVAL_S: Final = 600
+_MAX_SUBJECTS: Final = 1_000
+
+
+class TaskWarnings:
+    """Logs one warning per task type and subject in each interval, and counts the others."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._recent: dict[tuple[str, str], tuple[float, int]] = {}
+
+    def warn(self, held: HeldTask, subject: str, text: str) -> None:
+        """Report a warning about a task. Any thread may call this."""
+        key, now_s = (held.claim.type, subject), clock.now_s()
+        with self._lock:
+            logged_s, suppressed = self._recent.pop(key, (-math.inf, 0))
+            is_due = now_s - logged_s >= _INTERVAL_S
+            self._recent[key] = (now_s, 0) if is_due else (logged_s, suppressed + 1)
+            if len(self._recent) > _MAX_SUBJECTS:
+                del self._recent[next(iter(self._recent))]
+        if is_due:
+            counted = {"suppressed": suppressed} if suppressed else {}
+            structlog.get_logger("agentnode.task").warning(text, **held.log_fields, **counted)
