@@ -19,6 +19,7 @@ from coord.cli.tasks.bulk_actions import Yes, confirm
 from coord.client import CoordError
 from coord.client.erasure.eraser import Eraser, IncompleteError
 from coord.client.erasure.planning import Plan, Selection
+from coord.client.transport.errors import UnimplementedError
 from coord.integrations.keys import thread_prefixes
 from coord.pb.erasure_pb2 import NodeErasure
 from coord.terminal.progress import progress_bar
@@ -107,8 +108,7 @@ async def erase(
     async with cli.client() as client:
         history = await client.history.status()
         eraser = Eraser(client._core, selection)
-        with _progress(eraser):
-            plan = await eraser.scan()
+        plan = await _first_scan(eraser)
         limits = [*_unattributed(eraser), *(_OF_TENANT if everything else _OF_PERSON), *_OUTSIDE]
         if not everything and (history.gaps or history.excluded_queues or not history.enabled):
             limits.insert(0, "unlabelled descendants of purged runs that the history lacks")
@@ -146,6 +146,14 @@ def _checked(cli: Remote, selection: Selection) -> Selection:
     if not cli.given_namespace:
         raise CommandError("--all needs --namespace NAME on the command line", USAGE)
     return Selection(prefixes=[f"{cli.given_namespace}/"], everything=True)
+
+
+async def _first_scan(eraser: Eraser) -> Plan:
+    try:
+        with _progress(eraser):
+            return await eraser.scan()
+    except UnimplementedError as error:
+        raise CommandError("this cluster is too old for coord erase; upgrade its nodes") from error
 
 
 async def _erase(eraser: Eraser, grace_s: float, *, wait: bool) -> dict[str, str]:
