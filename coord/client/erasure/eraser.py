@@ -28,9 +28,11 @@ from coord.pb import erasure_pb2 as pb
 T = TypeVar("T")
 
 _SERVICE: Final = "/coord.v1.Erasure/"
-FIND = ClientMethod(_SERVICE + "Find", pb.FindErasableRequest, pb.FindErasableResponse, alone=True)
+FIND_ERASABLE = ClientMethod(
+    _SERVICE + "Find", pb.FindErasableRequest, pb.FindErasableResponse, alone=True
+)
 ERASE = ClientMethod(_SERVICE + "Erase", pb.EraseRequest, pb.EraseResponse)
-STATUS = ClientMethod(
+ERASURE_STATUS = ClientMethod(
     _SERVICE + "Status", pb.ErasureStatusRequest, pb.ErasureStatusResponse, alone=True
 )
 
@@ -109,7 +111,7 @@ class Eraser:
         now, request = asyncio.get_running_loop().time, pb.ErasureStatusRequest()
         working_at = now()
         while True:
-            reply = await self._retried(lambda: self._core.read(STATUS, request, None))
+            reply = await self._retried(lambda: self._core.read(ERASURE_STATUS, request, None))
             left = [one for one in reply.nodes if one.wiped_revision < revision]
             if working := [one for one in left if one.available and not one.problem]:
                 working_at, doing = now(), working[0].activity or "its files"
@@ -170,7 +172,7 @@ class Eraser:
         raise IncompleteError("timed out while the cluster was purging the removed records")
 
     async def _find(self, request: pb.FindErasableRequest) -> pb.FindErasableResponse:
-        return await self._retried(lambda: self._core.read(FIND, request, None))
+        return await self._retried(lambda: self._core.read(FIND_ERASABLE, request, None))
 
     async def _write(self, step: str, kind: str, keys: Sequence[str]) -> pb.EraseResponse:
         labels, everything = self._selection.labels, self._selection.everything
