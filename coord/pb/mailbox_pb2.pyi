@@ -169,20 +169,22 @@ class ListReadyMailboxesResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., mailboxes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class MailboxInfo(_message.Message):
-    __slots__ = ("name", "unread", "oldest_ms", "waiting", "task_id", "dead_letters")
+    __slots__ = ("name", "unread", "oldest_ms", "waiting", "task_id", "dead_letters", "blocked")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UNREAD_FIELD_NUMBER: _ClassVar[int]
     OLDEST_MS_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     name: str
     unread: int
     oldest_ms: int
     waiting: int
     task_id: str
     dead_letters: int
-    def __init__(self, name: _Optional[str] = ..., unread: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting: _Optional[int] = ..., task_id: _Optional[str] = ..., dead_letters: _Optional[int] = ...) -> None: ...
+    blocked: str
+    def __init__(self, name: _Optional[str] = ..., unread: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting: _Optional[int] = ..., task_id: _Optional[str] = ..., dead_letters: _Optional[int] = ..., blocked: _Optional[str] = ...) -> None: ...
 
 class ListMailboxesRequest(_message.Message):
     __slots__ = ("prefix", "limit", "after_name")
@@ -257,14 +259,18 @@ class SetMailboxAgentResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class MailboxAgent(_message.Message):
-    __slots__ = ("name", "queue", "type")
+    __slots__ = ("name", "queue", "type", "author", "blocked")
     NAME_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     name: str
     queue: str
     type: str
-    def __init__(self, name: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
+    author: str
+    blocked: str
+    def __init__(self, name: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., author: _Optional[str] = ..., blocked: _Optional[str] = ...) -> None: ...
 
 class ListMailboxAgentsRequest(_message.Message):
     __slots__ = ()

@@ -16,7 +16,7 @@ from coord.client.transport.errors import (
     UnauthenticatedError,
 )
 from coord.web.context import web_of
-from coord.web.events import disconnected, shutting_down
+from coord.web.events import Reader, disconnected, shutting_down
 
 NAMESPACE_HEADER: Final = "Coord-Namespace"
 
@@ -24,14 +24,18 @@ T = TypeVar("T")
 
 
 def client_for(request: Request) -> AbstractAsyncContextManager[Client]:
-    """Lend the client with a request's token and namespace. Cookies never count: a browser would
-    send them by itself."""
+    """Lend the client with a request's token and namespace."""
+    return web_of(request).clients.use(*reader_of(request))
+
+
+def reader_of(request: Request) -> Reader:
+    """Return a request's credentials. Cookies never count: a browser would send them by itself."""
     scheme, _, token = request.headers.get("authorization", "").strip().rpartition(" ")
     if scheme.strip().lower() not in {"", "bearer"}:  # etcd's clients send no scheme
         message = "the Authorization header must have the form 'Bearer TOKEN'"
         raise UnauthenticatedError(message, "UNAUTHENTICATED")
     namespace = request.query_params.get("namespace") or request.headers.get(NAMESPACE_HEADER, "")
-    return web_of(request).clients.use(token, namespace)
+    return Reader(token, namespace)
 
 
 def check_writable(request: Request) -> None:
@@ -46,15 +50,16 @@ def check_writable(request: Request) -> None:
 async def while_connected(request: Request, call: Coroutine[Any, Any, T], reads: bool) -> T:
     """Await a call that waits on purpose. It counts as a stream, and is cancelled when the caller
     disconnects, so that no task or lock is assigned to a caller that has gone."""
-    with closing(call), web_of(request).streams.place() as stop:
-        calling = asyncio.ensure_future(call)
-        leaving = asyncio.ensure_future(disconnected(request.receive))
-        try:
-            await asyncio.wait((calling, leaving, stop), return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            calling.cancel()
-            leaving.cancel()
-            await asyncio.gather(calling, leaving, return_exceptions=True)
+    with closing(call):
+        async with web_of(request).streams.place(reader_of(request)) as stop:
+            calling = asyncio.ensure_future(call)
+            leaving = asyncio.ensure_future(disconnected(request.receive))
+            try:
+                await asyncio.wait((calling, leaving, stop), return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                calling.cancel()
+                leaving.cancel()
+                await asyncio.gather(calling, leaving, return_exceptions=True)
     if not calling.cancelled():
         return calling.result()
     if reads:

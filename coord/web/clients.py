@@ -7,7 +7,7 @@ credentials would act as the certificate's user."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Final
@@ -33,9 +33,13 @@ class _Entry:
 
 
 class ClientPool:
-    """At most `max_clients` clients. One that is idle for a minute is closed, with its session."""
+    """At most `max_clients` clients. One that is idle for a minute is closed, with its session.
 
-    def __init__(self, settings: WebSettings) -> None:
+    If none is idle, each of the `open_streams` allows one more, so that long streams cannot lock
+    other users out."""
+
+    def __init__(self, settings: WebSettings, open_streams: Callable[[], int] = lambda: 0) -> None:
+        self._open_streams = open_streams
         self._settings = settings
         self._entries: dict[Credentials, _Entry] = {}  # the least recently used one first
         self._closing: set[asyncio.Task[None]] = set()
@@ -61,6 +65,11 @@ class ClientPool:
         """Exchange a user's password for a token. Raises CoordError."""
         async with self.for_login() as client:
             return await client.auth.login(user, password, ttl_ms=ttl_ms)
+
+    async def user_of(self, token: str, namespace: str) -> str:
+        """Return the user of a token, or "" if the cluster is not secured. Raises CoordError."""
+        async with self.use(token, namespace) as client:
+            return (await client.auth.whoami()).user
 
     async def close(self) -> None:
         """Close all clients."""
@@ -109,7 +118,7 @@ class ClientPool:
         if len(self._closing) >= settings.max_clients:
             raise busy("too many different credentials are in use")
         if len(self._entries) >= settings.max_clients:
-            self._discard(self._least_needed())
+            self._make_space()
         return _Entry(
             Client(
                 settings.endpoints,
@@ -120,12 +129,13 @@ class ClientPool:
             )
         )
 
-    def _least_needed(self) -> Credentials:
-        """Return an idle client to evict. Invalid tokens must not displace the valid ones."""
+    def _make_space(self) -> None:
+        """Evict an idle client. Invalid tokens must not displace the valid ones."""
         idle = [key for key, entry in self._entries.items() if not entry.users]
-        if not idle:
+        if idle:
+            self._discard(next((key for key in idle if self._entries[key].is_rejected), idle[0]))
+        elif len(self._entries) >= self._settings.max_clients + self._open_streams():
             raise busy("too many different credentials are in use")
-        return next((key for key in idle if self._entries[key].is_rejected), idle[0])
 
     def _discard(self, key: Credentials) -> None:
         entry = self._entries.pop(key)

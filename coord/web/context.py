@@ -14,8 +14,10 @@ class Web:
 
     def __init__(self, settings: WebSettings) -> None:
         self.settings = settings
-        self.clients = ClientPool(settings)
-        self.streams = Streams(settings.max_streams)
+        self.clients = ClientPool(settings, lambda: len(self.streams))
+        self.streams: Streams = Streams(
+            settings.max_streams, settings.max_clients, self.clients.user_of
+        )
         self.large_value_bytes = 0  # in responses that have not been sent yet
 
 

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, contextmanager
-from typing import Final, Generic, NamedTuple, TypeVar
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, asynccontextmanager
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -18,6 +19,7 @@ from coord.client.transport.errors import CoordError, UnavailableError
 from coord.web.errors import busy, error_json
 
 KEEP_ALIVE_S: Final = 15.0
+_MIN_RESERVE: Final = 4
 _LINE_BREAK: Final = re.compile(r"\r\n|\r|\n")
 
 Item = TypeVar("Item")
@@ -31,30 +33,68 @@ class Event(NamedTuple):
     id: str = ""
 
 
-class Streams:
-    """The open streams of a process, of which there are at most `limit`."""
+class Reader(NamedTuple):
+    """The credentials with which a stream is opened."""
 
-    def __init__(self, limit: int) -> None:
+    token: str = ""
+    namespace: str = ""
+
+
+_ANONYMOUS: Final = Reader()
+
+
+class Streams:
+    """The open streams of a process: up to `limit`, for up to `max_readers` different readers.
+
+    Beyond either bound there is a reserve, for users who hold fewer streams than it has left. Only
+    then is `user_of` asked for the reader's user, so an ordinary stream costs no extra call."""
+
+    def __init__(
+        self, limit: int, max_readers: int, user_of: Callable[[str, str], Awaitable[str]]
+    ) -> None:
         self._limit = limit
+        self._max_readers = max_readers
+        self._user_of = user_of
         self._open: set[asyncio.Future[None]] = set()
+        self._by_reader: Counter[Reader] = Counter()  # outside the reserve
+        self._reserved: Counter[str] = Counter()  # by user
         self._is_closed = False
 
     def __len__(self) -> int:
         return len(self._open)
 
-    @contextmanager
-    def place(self) -> Iterator[asyncio.Future[None]]:
+    @asynccontextmanager
+    async def place(self, reader: Reader) -> AsyncIterator[asyncio.Future[None]]:
         """Count a stream while the block runs. The future is set when it has to end."""
+        user = await self._admit(reader)
         if self._is_closed:
             raise shutting_down()
-        if len(self._open) >= self._limit:
-            raise busy(f"this process already serves its maximum of {self._limit} streams")
+        counts: Counter[Any] = self._reserved if user else self._by_reader
         stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._open.add(stop)
+        counts[owner := user or reader] += 1
         try:
             yield stop
         finally:
             self._open.discard(stop)
+            counts[owner] -= 1
+            if not counts[owner]:
+                del counts[owner]
+
+    async def _admit(self, reader: Reader) -> str:
+        """Return the user whose share of the reserve a new stream takes, or "" if it needs none."""
+        readers = self._by_reader
+        if readers.total() >= self._limit:
+            problem = f"this process already serves its maximum of {self._limit} streams"
+        elif reader not in readers and len(readers) >= self._max_readers:
+            problem = "too many different credentials are in use"
+        else:
+            return ""
+        user = await self._user_of(*reader) if reader.token else ""
+        free = max(self._limit // 4, _MIN_RESERVE) - self._reserved.total()
+        if not user or readers[reader] + self._reserved[user] >= min(free, self._limit):
+            raise busy(problem)
+        return user
 
     def close(self) -> None:
         """End all streams, and refuse new ones."""
@@ -71,7 +111,10 @@ class Stream(Response, Generic[Item]):
     keep_alive = b""
     """What is sent when there is nothing else, so that proxies keep the connection open."""
 
-    def __init__(self, streams: Streams, source: AsyncGenerator[Item | None]) -> None:
+    def __init__(
+        self, streams: Streams, source: AsyncGenerator[Item | None], reader: Reader = _ANONYMOUS
+    ) -> None:
+        self._reader = reader
         self._streams = streams
         self._source = source
         self._is_started = False
@@ -89,7 +132,7 @@ class Stream(Response, Generic[Item]):
         raise NotImplementedError
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        with self._streams.place() as stop:
+        async with self._streams.place(self._reader) as stop:
             jobs = (self._pump(send), self._keep_alive(send), disconnected(receive))
             pump, *others = map(asyncio.ensure_future, jobs)
             try:

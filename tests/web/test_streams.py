@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from coord.web.events import Event, EventStream, Streams
+from coord.web.events import Event, EventStream
 from tests.support.web import call, events_in, refusal, web_client
 from tests.web.test_calls import TASK, claim, lease_of
 
@@ -99,5 +99,5 @@ async def test_streams_and_waiting_calls_are_limited_and_end_with_the_process(cl
 
 
 def test_line_breaks_cannot_forge_a_field() -> None:
-    encoded = EventStream(Streams(1), None).encode(Event("a\rid: 9\r\n", "x\nretry: 1"))
+    encoded = EventStream(None, None).encode(Event("a\rid: 9\r\n", "x\nretry: 1"))
     assert encoded == b"event: x retry: 1\ndata: a\ndata: id: 9\ndata: \n\n"

@@ -188,6 +188,7 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
         ],
         "no mailboxes",
     )
+    _note_blocked({one.name.partition("/")[0]: one.blocked for one in found})
     if more:
         note("more mailboxes follow: raise --limit")
 
@@ -250,6 +251,13 @@ async def agents(cli: Remote) -> None:
     else:
         rows = [(one.name, one.queue, one.type) for one in found]
         cli.out.table(("mailbox", "queue", "type"), rows, "no agents are registered")
+        _note_blocked({one.name: one.blocked for one in found})
+
+
+def _note_blocked(reasons: dict[str, str]) -> None:
+    for name, reason in reasons.items():
+        if reason:
+            note(f"agent {name!a} is blocked: {reason}")
 
 
 @remote(app, "unregister")

@@ -271,7 +271,13 @@ class Mailboxes:
             page = await self._core.read(LIST_MAILBOXES, request, timeout_ms, stale=stale)
             found += [
                 MailboxInfo(
-                    one.name, one.unread, one.oldest_ms, one.waiting, one.task_id, one.dead_letters
+                    one.name,
+                    one.unread,
+                    one.oldest_ms,
+                    one.waiting,
+                    one.task_id,
+                    one.dead_letters,
+                    one.blocked,
                 )
                 for one in page.mailboxes
             ]
@@ -301,7 +307,10 @@ class Mailboxes:
         """Return the declared agents, sorted by name."""
         request = pb.ListMailboxAgentsRequest()
         reply = await self._core.read(LIST_AGENTS, request, timeout_ms, stale=stale)
-        return [MailboxAgent(one.name, one.queue, one.type) for one in reply.agents]
+        return [
+            MailboxAgent(one.name, one.queue, one.type, one.author, one.blocked)
+            for one in reply.agents
+        ]
 
     async def _send(
         self, value: object, sender: str, timeout_ms: int | None, **fields: Any

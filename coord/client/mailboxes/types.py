@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from coord.client.transport.errors import TaskFailedError
@@ -47,7 +47,8 @@ class MailboxMessage:
 @dataclass(frozen=True, slots=True)
 class MailboxInfo:
     """A mailbox: its `unread` messages and the age of the oldest, the number of suspended tasks
-    `waiting` for it, the unfinished task of its agent or "", and the number of `dead_letters`."""
+    `waiting` for it, the unfinished task of its agent or "", and the number of `dead_letters`.
+    `blocked` says why its agent may not run, or is ""."""
 
     name: str
     unread: int
@@ -55,15 +56,19 @@ class MailboxInfo:
     waiting: int
     task_id: str
     dead_letters: int = 0
+    blocked: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class MailboxAgent:
-    """The task that a message to the mailbox `name` or `name/KEY` starts."""
+    """The task that a message to the mailbox `name` or `name/KEY` starts. `author` is the user
+    who declared it. `blocked` says why that user's current rights do not let it run, or is ""."""
 
     name: str
     queue: str
     type: str
+    author: str = field(default="", compare=False)
+    blocked: str = ""
 
 
 def request_id_in(headers: Mapping[str, str]) -> int:

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from coord.core.attachments.state import BlobTables, check, make_tables, rebuild, tables_size
-from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.access import ISOLATION_LEVEL, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes, invalid, too_large, validate_name
-from coord.core.base.context import Context
-from coord.core.base.refusal import Rejected
+from coord.core.base.context import Caller, Context
+from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Ref, Value, key_of, size_of
 from coord.core.blobs.attaching import uploader, use_up
@@ -194,6 +194,16 @@ def owning_key(state: State, namespace: str, request: Any) -> Iterable[Span]:
     return (only(request.name),) if is_named else ()
 
 
+def _may_use_namespace(
+    state: State, caller: Caller, namespace: str, command: WriteBlob
+) -> Rejected | None:
+    """Rights on keys apply in every namespace, but a blob counts against the quota of one."""
+    if not command.name or state.level < ISOLATION_LEVEL or caller.writes_in(namespace):
+        return None
+    facts = (("namespace", namespace), ("of", "foreign_namespace"), ("user", caller.user))
+    return refuse(Reason.PERMISSION_DENIED, *facts)
+
+
 def _write_subject(command: WriteBlob) -> str:
     named = command.name or command.queue or command.definition or command.topic or command.board
     return named or command.workflow_id or command.task_id
@@ -214,6 +224,7 @@ WRITE: Final = CommandSpec(
             Need(Verb.WORK, Thing.QUEUE, owning_queue),
         ),
         _write_subject,
+        rule=_may_use_namespace,
     ),
     validate=_validate_write,
     cost=_write_cost,

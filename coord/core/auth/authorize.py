@@ -203,6 +203,8 @@ class Guard:
             [kind for kind, access in self._access.items() if access.may_be_audited]
         )
         self._principal: Principal = ANONYMOUS
+        if self.tables.guarded:  # after a snapshot, a timer may need the rules before any request
+            state.ctx.rules = self
 
     def admit(self, request: Request) -> Rejected | None:
         """Note who makes a request. Return the refusal of a caller that is unknown or revoked, or

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from coord.core.base.authors import TASK_TOKEN
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 
@@ -126,6 +127,25 @@ def _permission_denied(values: Values) -> str:
     return f"{what}: {ask}"
 
 
+def _task_token(values: Values) -> str:
+    return (
+        f"a task's token cannot create {values['what'].replace('_', ' ')}, which would outlive the "
+        "task: use the credentials of a worker or another user"
+    )
+
+
+def _foreign_lease(values: Values) -> str:
+    return f"lease {values['lease']} belongs to another user: grant a lease of your own"
+
+
+def _foreign_namespace(values: Values) -> str:
+    where = f"namespace {values['namespace']!a}" if values["namespace"] else "the default namespace"
+    return (
+        f"user {values['user']!a} may not store blobs in {where}: select your own with "
+        "--namespace, or ask an administrator for a role there that allows more than reading"
+    )
+
+
 def _user_not_found(values: Values) -> str:
     if not values["user"]:
         return "no user was specified, and the caller is not a user"
@@ -177,6 +197,9 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     (Reason.UNAUTHENTICATED, "used_join_token"): _used_join_token,
     (Reason.UNAUTHENTICATED, "join_token_of_another_node"): _join_token_of_another_node,
     Reason.PERMISSION_DENIED: _permission_denied,
+    (Reason.PERMISSION_DENIED, TASK_TOKEN): _task_token,
+    (Reason.PERMISSION_DENIED, "foreign_lease"): _foreign_lease,
+    (Reason.PERMISSION_DENIED, "foreign_namespace"): _foreign_namespace,
     Reason.USER_NOT_FOUND: _user_not_found,
     Reason.USER_EXISTS: _user_exists,
     Reason.ROLE_NOT_FOUND: _role_not_found,

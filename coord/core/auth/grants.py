@@ -98,6 +98,7 @@ def _together(names: list[Intervals]) -> Intervals:
     return Intervals([span for one in names for span in one.spans])
 
 
+_PASSIVE: Final = (Verb.READ.value, Verb.USE.value)
 _SEPARATOR: Final = b"/"
 _SECURITY_ACT: Final[Act] = (Verb.MANAGE.value, Thing.SECURITY.value)
 _READS_CLUSTER: Final[Act] = (Verb.READ.value, Thing.CLUSTER.value)
@@ -109,7 +110,7 @@ _IN_NO_NAMESPACE: Final = frozenset(
 class Allowance:
     """What roles allow together, by namespace. Callers with equal roles share it."""
 
-    __slots__ = ("_by_namespace", "_elsewhere", "_everywhere", "_limits", "_parts")
+    __slots__ = ("_by_namespace", "_elsewhere", "_everywhere", "_limits", "_parts", "writable")
 
     def __init__(
         self, parts: Sequence[tuple[str, Allowed]], limits: Intervals = EVERYTHING
@@ -128,6 +129,9 @@ class Allowance:
             if namespace != ALL_NAMESPACES:
                 self._parts.setdefault(namespace, []).append(_within(allowed))
         self._by_namespace: dict[str, Allowed] = {}
+        self.writable = frozenset(
+            [namespace for namespace, acts in parts for verb, _ in acts if verb not in _PASSIVE]
+        )
 
     def within(self, namespace: str) -> Allowed:
         """Return what is allowed in a namespace."""
@@ -145,6 +149,7 @@ class Grants:
     may end before that (`ends`): see `expires_wall_ms` and `lease`."""
 
     __slots__ = (
+        "_writable",
         "bindings",
         "confined_to",
         "ends",
@@ -170,11 +175,21 @@ class Grants:
             self.lease = (token.task, token.fencing_token)
         self.ends = self.expires_wall_ms > 0 or self.lease is not None
         self.within = allowance.within
+        self._writable = allowance.writable
 
     def may(self, verb: Verb, thing: Thing, name: Name) -> bool:
         """Return whether the caller may do this with a thing of a namespace."""
         names = self.within(name[0]).get((verb, thing))
         return names is not None and (names.is_all or names.covers(only(name[1])))
+
+    def covers(self, verb: Verb, thing: Thing, namespace: str, span: Span) -> bool:
+        """See `Caller.covers`."""
+        names = self.within(namespace).get((verb, thing))
+        return names is not None and (names.is_all or names.covers(span))
+
+    def writes_in(self, namespace: str) -> bool:
+        """See `Caller.writes_in`."""
+        return namespace in self._writable or ALL_NAMESPACES in self._writable
 
     def owns(self, user: str, revision: int, made_with: int) -> bool:
         """Return whether something belongs to the caller: it has the name of the caller's user, and

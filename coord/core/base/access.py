@@ -25,6 +25,9 @@ class Verb(StrEnum):
 RIGHTS_LEVEL: Final = 8
 """The level of the verbs `start` and `use`, of `Access.rule`, and of the check on effects."""
 
+ISOLATION_LEVEL: Final = 9
+"""From this level, leases, agents and definitions record their user, and pools have reserves."""
+
 FIRST_VERBS: Final = (Verb.READ, Verb.SUBMIT, Verb.WORK, Verb.WRITE, Verb.MANAGE)
 """The verbs below that level. They apply to every kind of thing."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import Any, Final, Protocol
 
-from coord.core.base.access import Principal, Thing, Verb
+from coord.core.base.access import Principal, Span, Thing, Verb
 from coord.core.base.limits import Limits
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.request import Event
@@ -19,6 +19,8 @@ class Caller(Protocol):
     """The caller of a request for which the rules of access hold."""
 
     user: str
+    since: int  # the revision at which its user was created
+    lease: tuple[int, int] | None  # for a task's token: the task's serial and fencing token
     confined_to: int  # the serial of its token, if only what was made with that token is its own
 
     def owns(self, user: str, revision: int, made_with: int) -> bool:
@@ -32,6 +34,14 @@ class Caller(Protocol):
 
     def may(self, verb: Verb, thing: Thing, name: Name) -> bool:
         """Return whether the caller may do this with a thing of a namespace."""
+        ...
+
+    def covers(self, verb: Verb, thing: Thing, namespace: str, span: Span) -> bool:
+        """Return whether the caller may do this with all names of an interval."""
+        ...
+
+    def writes_in(self, namespace: str) -> bool:
+        """Return whether the caller has a role in a namespace that allows more than reading."""
         ...
 
     def has_role(self, role: str, namespace: str) -> bool:

@@ -78,10 +78,12 @@ def _grant(ctx: Context, store: KvStore, command: GrantLease) -> Rejected | Leas
     return LeaseGranted(lease_id, ttl_s, ctx.revision)
 
 
-def _renew(ctx: Context, store: KvStore, command: RenewLease) -> LeaseRenewed:
+def _renew(ctx: Context, store: KvStore, command: RenewLease) -> Rejected | LeaseRenewed:
     lease = store.leases.alive(command.lease_id, ctx.session_ms)
     if lease is None:
         return LeaseRenewed(command.lease_id, 0, ctx.revision)
+    if refused := store.leases.check_owner(ctx, command.lease_id):
+        return refused
     store.leases.renew(ctx, command.lease_id)
     return LeaseRenewed(command.lease_id, lease.ttl_s, ctx.revision)
 
@@ -89,6 +91,8 @@ def _renew(ctx: Context, store: KvStore, command: RenewLease) -> LeaseRenewed:
 def _revoke(ctx: Context, store: KvStore, command: RevokeLease) -> Rejected | LeaseRevoked:
     if command.lease_id not in store.leases.table:
         return lease_not_found(command.lease_id)
+    if refused := store.leases.check_owner(ctx, command.lease_id):
+        return refused
     store.end_lease(ctx, command.lease_id)
     return LeaseRevoked(ctx.revision)
 

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.core.base.access import ALL_NAMES, Thing, Verb
+from coord.core.base.authors import Author, author_at, author_in, with_author
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
+from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.kv.keys import Live
 
@@ -27,9 +30,10 @@ _IDS_PER_REVISION: Final = 256
 class Lease:
     """A lease. `keys` is derived from the live keys."""
 
-    __slots__ = ("expires_at_ms", "keys", "lease_id", "ttl_s")
+    __slots__ = ("expires_at_ms", "keys", "lease_id", "owner", "ttl_s")
 
-    def __init__(self, lease_id: int, ttl_s: int, expires_at_ms: int) -> None:
+    def __init__(self, lease_id: int, ttl_s: int, expires_at_ms: int, owner: Author | None) -> None:
+        self.owner = owner
         self.lease_id = lease_id
         self.ttl_s = ttl_s
         self.expires_at_ms = expires_at_ms
@@ -42,11 +46,11 @@ def max_lease_keys(limits: Limits) -> int:
 
 
 def _encode(lease_id: int, lease: Lease) -> Row:
-    return (lease_id, lease.ttl_s, lease.expires_at_ms)
+    return with_author((lease_id, lease.ttl_s, lease.expires_at_ms), lease.owner)
 
 
 def _decode(row: GivenRow) -> tuple[int, Lease]:
-    return row[0], Lease(row[0], row[1], row[2])
+    return row[0], Lease(row[0], row[1], row[2], author_at(row, 3))
 
 
 class Leases:
@@ -79,6 +83,18 @@ class Leases:
         lease = self.table.get(lease_id)
         return lease if lease is not None and lease.expires_at_ms > session_ms else None
 
+    def check_owner(self, ctx: Context, lease_id: int) -> Rejected | None:
+        """Refuse another user's lease that has no keys. Otherwise the rights on its keys decide."""
+        caller = ctx.caller
+        if caller is None:
+            return None
+        lease = self.table.get(lease_id)
+        if lease is None or lease.keys or lease.owner in (None, author_in(ctx)):
+            return None
+        if caller.covers(Verb.MANAGE, Thing.KEY, ctx.namespace, ALL_NAMES):
+            return None
+        return refuse(Reason.PERMISSION_DENIED, ("lease", str(lease_id)), ("of", "foreign_lease"))
+
     def new_id(self, revision: int) -> int:
         """Allocate an ID that no lease has, and that was never allocated before."""
         last = self._meta.get(_LAST_ID)
@@ -92,7 +108,7 @@ class Leases:
         return lease_id
 
     def add(self, ctx: Context, lease_id: int, ttl_s: int) -> None:
-        lease = Lease(lease_id, ttl_s, ctx.session_ms + ttl_s * 1_000)
+        lease = Lease(lease_id, ttl_s, ctx.session_ms + ttl_s * 1_000, author_in(ctx))
         self.table.insert(lease_id, lease)
         ctx.session_timers.arm(LEASE_TIMER, lease_id, lease.expires_at_ms)
 

@@ -121,10 +121,10 @@ def lease_not_found(lease_id: int) -> Rejected:
 
 
 def check_lease(ctx: Context, store: KvStore, put: KvPut) -> Rejected | None:
-    """Return the refusal of a put that names a lease that has ended, or never existed."""
+    """Return the refusal of a put that names a lease that it cannot use."""
     if put.lease and store.leases.alive(put.lease, ctx.session_ms) is None:
         return lease_not_found(put.lease)
-    return None
+    return store.leases.check_owner(ctx, put.lease) if put.lease else None
 
 
 def check_attached(store: KvStore, draft: Draft) -> Rejected | None:

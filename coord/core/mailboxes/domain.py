@@ -14,6 +14,7 @@ from coord.core.domain import Chore, Domain, Follow
 from coord.core.mailboxes import receiving, requests, sending, settings, waking
 from coord.core.mailboxes.hooks import Hooks, delivery_lost
 from coord.core.mailboxes.invariants import check
+from coord.core.mailboxes.rights import AGENT_AUTHOR, author_is_gone
 from coord.core.mailboxes.state import (
     MAILBOX_TIMER,
     REQUEST_TIMER,
@@ -64,7 +65,11 @@ MAILBOXES: Final = Domain(
         SWEEP_TIMER: waking.sweep,
         REQUEST_TIMER: requests.request_due,
     },
-    sentences={Reason.DELIVERY_LOST: delivery_lost, Reason.REQUEST_FAILED: requests.request_failed},
+    sentences={
+        (Reason.PERMISSION_DENIED, AGENT_AUTHOR): author_is_gone,
+        Reason.DELIVERY_LOST: delivery_lost,
+        Reason.REQUEST_FAILED: requests.request_failed,
+    },
     replies={
         386: ReplyKind(sending.Sent),
         387: ReplyKind(sending.Replied),

@@ -18,12 +18,14 @@ from coord.core.blobs.store import Blob
 from coord.core.domain import CommandSpec, Trim, always, under_way
 from coord.core.journal.calls import JournalCall, Recorded, open_call, record_call, validate_call
 from coord.core.journal.state import EntryState, check_room
+from coord.core.mailboxes.instances import agent_of
+from coord.core.mailboxes.rights import check_author
 from coord.core.mailboxes.sending import RECEIVES, check_not_hedged, fixed_cost, mailbox_in, settle
 from coord.core.mailboxes.state import MailboxTables, topic_of
 from coord.core.mailboxes.storing import check_subscription, open_mailbox, validate_mailbox
 from coord.core.mailboxes.succession import admit_receiver
 from coord.core.mailboxes.turns import message_in, return_mark
-from coord.core.tasks.mail import MAILBOX, RECOVERY_LEVEL
+from coord.core.tasks.mail import MAILBOX, RECOVERY_LEVEL, served_mailbox
 from coord.core.tasks.queues import quota
 from coord.core.tasks.records import Task
 from coord.core.topics.delivery import consume, peek
@@ -93,6 +95,8 @@ def _receive(ctx: Context, tables: MailboxTables, command: ReceiveMessage) -> Re
     if refused is not None or subscription is None or found is None:
         return refused or Recorded(0)
     if ctx.level >= RECOVERY_LEVEL and not admit_receiver(ctx, tables, name, task):
+        return Recorded(0)
+    if served_mailbox(task) == name and check_author(ctx, name, agent_of(tables, name)):
         return Recorded(0)
     offset, message = found
     value, signal = message.value, MAILBOX + command.mailbox

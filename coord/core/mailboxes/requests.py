@@ -17,8 +17,8 @@ from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.mail import FAILED_REPLY, RECOVERY_LEVEL, REPLY
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import COMPLETED
+from coord.core.topics.publishing import REQUEST_ID
 
-REQUEST_ID: Final = "request-id"
 _REPLY_KEPT_MS: Final = 60_000  # for a client whose poll is interrupted by a failover
 _LATE_REPLY_MS: Final = 14 * 86_400_000  # as long as dead letters and dead tasks stay by default
 _REPORTED: Final = "{}"  # replaces a failure once its task has been notified

@@ -23,7 +23,7 @@ from coord.core.journal.calls import (
     settle_call,
     validate_call,
 )
-from coord.core.mailboxes.requests import REQUEST_ID, add_request, answer
+from coord.core.mailboxes.requests import add_request, answer
 from coord.core.mailboxes.state import (
     GROUP_PREFIX,
     MailboxTables,
@@ -36,7 +36,7 @@ from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.records import Task
 from coord.core.topics.errors import id_conflict
-from coord.core.topics.publishing import publish_cost, validate_message
+from coord.core.topics.publishing import REQUEST_ID, publish_cost, validate_message
 from coord.core.topics.records import TOPIC_PREFIX, NewMessage
 from coord.pointers import STRAY_MARK, is_pointer
 
@@ -187,7 +187,7 @@ def _store_request(
         store_messages(ctx, tables, [message])  # only ends the upload of a large value
         return Sent(first.offset, True, 1, first.request)
     number, expires_at_ms = ctx.next_revision(), ctx.now_ms + command.reply_within_ms
-    offset = store_messages(ctx, tables, [message]).offsets[0]
+    offset = store_messages(ctx, tables, [message], is_request=True).offsets[0]
     request = Request(ctx.name(command.mailbox), task, uploader(ctx), expires_at_ms)
     if ctx.level >= RECOVERY_LEVEL:
         request = request._replace(offset=offset)

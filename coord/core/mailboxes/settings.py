@@ -6,15 +6,23 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from coord.core.base.access import Access, Need, Span, Thing, Verb, beginning_with, only
+from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.authors import (
+    Author,
+    author_at,
+    author_in,
+    refuse_task_token,
+    with_author,
+)
 from coord.core.base.bounds import check_bytes, invalid
-from coord.core.base.context import Context
+from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name, end_of
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
 from coord.core.base.table import GivenRow
 from coord.core.domain import CommandSpec, Trim
+from coord.core.mailboxes.rights import check_author, topics_of_agent
 from coord.core.mailboxes.state import (
     GROUP_PREFIX,
     MEMBER_BYTES,
@@ -149,21 +157,24 @@ def _set_agent(ctx: Context, tables: MailboxTables, command: SetAgent) -> Reject
             return refused
     if spec is not None and command.version is not None:
         versions = tables.tasks.scheduling.versions
-        declared = Declaration(spec_row(spec), agent_size(Agent(spec)), old is None)
+        row = with_author((spec_row(spec),), author_in(ctx))
+        declared = Declaration(row, agent_size(Agent(spec)), old is None)
         applies = versions.record(ctx, command.version, Declared.AGENT, name[1], declared)
         if isinstance(applies, Rejected):
             return applies
         if not applies:
             return Done(ctx.next_revision())
-    return _replace_agent(ctx, tables, name, spec)
+    return _replace_agent(ctx, tables, name, spec, author_in(ctx))
 
 
 def apply_declared_agent(tables: MailboxTables, ctx: Context, name: Name, row: GivenRow) -> None:
     """Apply a declaration whose rights and quotas were checked when it was made."""
-    _replace_agent(ctx, tables, name, spec_in_row(row))
+    _replace_agent(ctx, tables, name, spec_in_row(row[0]), author_at(row, 1))
 
 
-def _replace_agent(ctx: Context, tables: MailboxTables, name: Name, spec: TaskSpec | None) -> Done:
+def _replace_agent(
+    ctx: Context, tables: MailboxTables, name: Name, spec: TaskSpec | None, author: Author | None
+) -> Done:
     agents = tables.agents
     old = agents.get(name)
     if old is not None:
@@ -172,10 +183,11 @@ def _replace_agent(ctx: Context, tables: MailboxTables, name: Name, spec: TaskSp
         ctx.timers.disarm(SWEEP_TIMER, name)
         return Done(ctx.next_revision())
     agent = Agent(spec) if old is None else Agent(spec, old.swept, old.sweep_at_ms)
+    agent.author = author
     agents.insert(name, agent)
     tables.account(name[0], agent_size(agent))
     has_moved = old is not None and (old.spec.queue, old.spec.type) != (spec.queue, spec.type)
-    if old is None or (has_moved and ctx.level >= RECOVERY_LEVEL):
+    if old is None or (has_moved and ctx.level >= RECOVERY_LEVEL) or check_author(ctx, name, old):
         agent.swept = ""
         ctx.timers.disarm(SWEEP_TIMER, name)
         tables.tasks.mail.news.append(name)
@@ -184,8 +196,13 @@ def _replace_agent(ctx: Context, tables: MailboxTables, name: Name, spec: TaskSp
 
 
 def _its_mailboxes(state: State, namespace: str, command: SetAgent) -> Iterable[Span]:
-    topic = TOPIC_PREFIX + command.name
-    return (only(topic), beginning_with(topic + "/"))
+    return topics_of_agent(command.name)
+
+
+def _may_declare(
+    state: State, caller: Caller, namespace: str, command: SetAgent
+) -> Rejected | None:
+    return None if command.task is None else refuse_task_token(state.level, caller, "agents")
 
 
 def _its_queues(state: State, namespace: str, command: SetAgent) -> Iterable[Span]:
@@ -217,6 +234,7 @@ SET_AGENT: Final = CommandSpec(
             Need(Verb.USE, Thing.LIMIT, _its_limits),
         ),
         _name_in,
+        rule=_may_declare,
     ),
     validate=_validate_agent,
     grows=_declares,

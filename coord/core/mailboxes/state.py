@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from coord.core.base.authors import Author, author_at, with_author
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.sizes import labels_size
@@ -68,6 +69,7 @@ class Agent:
     spec: TaskSpec
     swept: str = ""
     sweep_at_ms: int = 0
+    author: Author | None = None
 
 
 class Request(NamedTuple):
@@ -222,11 +224,11 @@ def _mailbox_in(row: GivenRow) -> tuple[Name, Mailbox]:
 
 
 def _agent_row(name: Name, one: Agent) -> Row:
-    return (*name, spec_row(one.spec), one.swept, one.sweep_at_ms)
+    return with_author((*name, spec_row(one.spec), one.swept, one.sweep_at_ms), one.author)
 
 
 def _agent_in(row: GivenRow) -> tuple[Name, Agent]:
-    return (row[0], row[1]), Agent(spec_in_row(row[2]), row[3], row[4])
+    return (row[0], row[1]), Agent(spec_in_row(row[2]), row[3], row[4], author_at(row, 5))
 
 
 def _member_row(key: tuple[str, str, str], revision: int) -> Row:

@@ -60,10 +60,10 @@ def check_messages(
 
 
 def store_messages(
-    ctx: Context, tables: MailboxTables, messages: Sequence[NewMessage]
+    ctx: Context, tables: MailboxTables, messages: Sequence[NewMessage], *, is_request: bool = False
 ) -> Published:
     """Store messages that `check_messages` has accepted."""
     for one in messages:
         if one.topic.startswith(TOPIC_PREFIX):
             open_mailbox(ctx, tables, ctx.name(one.topic))
-    return publish(ctx, tables.topics, messages)
+    return publish(ctx, tables.topics, messages, is_request=is_request)

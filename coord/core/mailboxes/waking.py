@@ -12,11 +12,13 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
+from coord.core.base.authors import current_rights
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.mailboxes.identity import with_identity
 from coord.core.mailboxes.instances import agent_of, instance_of, row_for_edit
+from coord.core.mailboxes.rights import check_author
 from coord.core.mailboxes.saving import restore_state
 from coord.core.mailboxes.state import (
     MAILBOX_TIMER,
@@ -70,14 +72,24 @@ def _look(ctx: Context, tables: MailboxTables, name: Name, *, by_timer: bool) ->
         if ctx.on_hold:
             _postpone(ctx, tables, name, 1)  # cluster time stands still until the hold is lifted
         elif _has_message(ctx, tables, name):
-            if recovers and agent is not None:
-                follow_declaration(ctx, tables, name, agent)
-            _resume_receivers(ctx, tables, name, by_timer)
-            if agent is not None and not has_instance(tables, name, agent):
-                _start(ctx, tables, name, agent)
+            _deliver(ctx, tables, name, agent, by_timer)
     mailbox = tables.mailboxes.get(name)
     if mailbox is not None and not mailbox.check_at_ms and not instance_of(tables, name):
         tables.mailboxes.remove(name)
+
+
+def _deliver(
+    ctx: Context, tables: MailboxTables, name: Name, agent: Agent | None, by_timer: bool
+) -> None:
+    if check_author(ctx, name, agent) is not None:
+        _resume_receivers(ctx, tables, name, by_timer, blocked=instance_of(tables, name))
+        _postpone(ctx, tables, name, _REFUSED_MS)
+        return
+    if agent is not None and ctx.level >= RECOVERY_LEVEL:
+        follow_declaration(ctx, tables, name, agent)
+    _resume_receivers(ctx, tables, name, by_timer)
+    if agent is not None and not has_instance(tables, name, agent):
+        _start(ctx, tables, name, agent)
 
 
 def _has_message(ctx: Context, tables: MailboxTables, name: Name) -> bool:
@@ -90,7 +102,9 @@ def _has_message(ctx: Context, tables: MailboxTables, name: Name) -> bool:
     return available(ctx, subscription) > 0
 
 
-def _resume_receivers(ctx: Context, tables: MailboxTables, name: Name, by_timer: bool) -> None:
+def _resume_receivers(
+    ctx: Context, tables: MailboxTables, name: Name, by_timer: bool, blocked: int = 0
+) -> None:
     """Resume all of them, because any one might be cancelled before it has taken the message.
 
     A task of a halted workflow is left to the timer: it makes work for the domain of workflows,
@@ -98,10 +112,10 @@ def _resume_receivers(ctx: Context, tables: MailboxTables, name: Name, by_timer:
     tasks = tables.tasks
     for serial in list(islice(tasks.mail.waiting.get(name) or (), ctx.expiries_left)):
         ctx.expiries_left -= 1
-        if not by_timer and is_halted(tasks, tasks.tasks[serial]):
+        if serial == blocked or (not by_timer and is_halted(tasks, tasks.tasks[serial])):
             continue
         wake(ctx, tasks, tasks.tasks.edit(serial), Wakeup.MESSAGE)
-    if name in tasks.mail.waiting:
+    if any(serial != blocked for serial in tasks.mail.waiting.get(name) or ()):
         _postpone(ctx, tables, name, 1)
 
 
@@ -138,7 +152,7 @@ def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> Non
         delay_ms = _FIRST_DELAY_MS << min(mailbox.misses - 1, _MAX_DOUBLINGS)
         spec.delay_ms = max(spec.delay_ms, min(delay_ms, _MAX_DELAY_MS))
     namespace, caller = ctx.namespace, ctx.caller
-    ctx.namespace, ctx.caller = name[0], None  # the declaration was authorized, not the sender
+    ctx.namespace, ctx.caller = name[0], current_rights(ctx, agent.author)  # not the sender
     submitted = admit(ctx, tables.tasks, [spec], Origin(Kind.AGENT))
     ctx.namespace, ctx.caller = namespace, caller
     if isinstance(submitted, Rejected):  # for example, the queue is at its quota

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.core.base.access import ISOLATION_LEVEL
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.request import Done
@@ -56,6 +57,8 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
     if schedule.timing != new.timing:
         _end_timing(ctx, schedule)
     schedule.timing, schedule.policy, schedule.target = new.timing, new.policy, new.target
+    if schedule.last_run and schedule.author != new.author and ctx.level >= ISOLATION_LEVEL:
+        schedule.last_run = schedule.last_run._replace(is_inherited=True)
     schedule.payload, schedule.author = new.payload, new.author
     schedule.retry_ms = 0
     end_change(ctx, tables, schedule)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.authors import author_in, refuse_task_token
 from coord.core.base.bounds import (
     check_bytes,
     check_duration,
@@ -39,7 +40,7 @@ from coord.core.schedules.records import (
     share_settings,
     target_of_task,
 )
-from coord.core.schedules.runs import START_US, author_in, check_rights, run_id_of, start_run
+from coord.core.schedules.runs import START_US, check_rights, run_id_of, start_run
 from coord.core.schedules.state import (
     ScheduleTables,
     check,
@@ -56,6 +57,7 @@ from coord.core.scheduling.declarations import (
 )
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
+from coord.core.tasks.labels import SCHEDULES_LEVEL
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.workflows.definitions.validation import check_attributes
@@ -208,7 +210,8 @@ def _target_in(command: PutSchedule) -> Target:
 
 
 def _may_put(state: State, caller: Caller, namespace: str, command: PutSchedule) -> Rejected | None:
-    return check_rights(schedule_tables(state), caller, namespace, _target_in(command))
+    refused = refuse_task_token(state.level, caller, "schedules")
+    return refused or check_rights(schedule_tables(state), caller, namespace, _target_in(command))
 
 
 def _check_references(ctx: Context, tables: ScheduleTables, target: Target) -> Rejected | None:
@@ -234,7 +237,7 @@ def _put(ctx: Context, tables: ScheduleTables, command: PutSchedule) -> Rejected
     refused = _check_references(ctx, tables, target)
     if refused is not None:
         return refused
-    policy, author = _policy_in(command), author_in(ctx)
+    policy, author = _policy_in(command), author_in(ctx, SCHEDULES_LEVEL)
     new = Schedule(name, command.timing, policy, target, payload, author, 0, ctx.wall_ms)
     share_settings(new)
     found = tables.schedules.get(name)
@@ -478,16 +481,23 @@ def _backfill(
         if command.start_unix_ms > ctx.wall_ms:
             return invalid("start_unix_ms", "a backfill must start in the past")
         end_ms = backfill_end_ms(found, command, ctx.wall_ms)
-        backfill = Backfill(command.start_unix_ms - 1, end_ms, author_in(ctx))
+        backfill = Backfill(command.start_unix_ms - 1, end_ms, author_in(ctx, SCHEDULES_LEVEL))
     schedule = begin_change(tables, found)
     schedule.backfill = backfill
     return BackfillBegun(end_ms, end_change(ctx, tables, schedule).revision)
 
 
+def _may_backfill(
+    state: State, caller: Caller, namespace: str, command: BackfillSchedule
+) -> Rejected | None:
+    refused = None if command.cancel else refuse_task_token(state.level, caller, "backfills")
+    return refused or _may_start(state, caller, namespace, command)
+
+
 BACKFILL: Final = CommandSpec(
     BackfillSchedule,
     _backfill,
-    access=Access(f"{_SERVICE}/Backfill", _WRITES, _name, always, _may_start),
+    access=Access(f"{_SERVICE}/Backfill", _WRITES, _name, always, _may_backfill),
     validate=_validate_backfill,
 )
 

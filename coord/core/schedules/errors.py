@@ -8,6 +8,7 @@ from typing import Final
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 
+_FOREIGN_RUN: Final = "foreign_run"
 _AUTHOR: Final = "schedule_author"
 
 
@@ -28,6 +29,20 @@ def backfill_is_open(name: str) -> Rejected:
 def author_is_gone(user: str) -> Rejected:
     """Return the refusal of a start for a user that was deleted or disabled."""
     return refuse(Reason.PERMISSION_DENIED, ("of", _AUTHOR), ("user", user))
+
+
+def may_not_cancel(user: str, run_id: str) -> Rejected:
+    """Return the refusal of a start that would cancel another user's run."""
+    return refuse(
+        Reason.PERMISSION_DENIED, ("of", _FOREIGN_RUN), ("run_id", run_id), ("user", user)
+    )
+
+
+def _foreign_run(values: Values) -> str:
+    return (
+        f"its author, user {values['user']!a}, may not cancel the previous run {values['run_id']}: "
+        "wait for that run to finish, or ask an operator to cancel it"
+    )
 
 
 def _not_found(values: Values) -> str:
@@ -55,4 +70,5 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.SCHEDULE_NOT_FOUND: _not_found,
     Reason.SCHEDULE_BUSY: _busy,
     (Reason.PERMISSION_DENIED, _AUTHOR): _gone,
+    (Reason.PERMISSION_DENIED, _FOREIGN_RUN): _foreign_run,
 }

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
+from coord.core.base.authors import Author
 from coord.core.base.bounds import check_utf8_size, invalid, too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
@@ -16,8 +17,8 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec
 from coord.core.schedules.errors import schedule_not_found
-from coord.core.schedules.records import MAX_TIME_MS, NEVER, Author, Overlap, Problem, Schedule
-from coord.core.schedules.runs import START_US, cancel_run, grants_of, start_run
+from coord.core.schedules.records import MAX_TIME_MS, NEVER, Overlap, Problem, Schedule
+from coord.core.schedules.runs import START_US, cancel_run, check_cancel, grants_of, start_run
 from coord.core.schedules.state import MISSED, SKIPPED, ScheduleTables, schedule_tables
 from coord.core.state import State
 
@@ -172,6 +173,8 @@ def _start(
         return grants
     previous = tables.open_run(schedule)
     if previous is not None:
+        if refused := check_cancel(ctx, tables, grants, previous):
+            return refused
         cancel_run(ctx, tables, schedule, previous)
         if tables.open_run(schedule) is not None:
             return None

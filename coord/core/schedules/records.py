@@ -8,6 +8,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
+from coord.core.base.authors import Author
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.sizes import labels_size
@@ -62,13 +63,6 @@ class Target(NamedTuple):
     needs: Needs | None
 
 
-class Author(NamedTuple):
-    """The user whose rights start the runs. `since` tells it from a later user of that name."""
-
-    user: str
-    since: int
-
-
 class Run(NamedTuple):
     """A run that a schedule has started. `workflow_id` is empty for a task."""
 
@@ -76,6 +70,7 @@ class Run(NamedTuple):
     workflow_id: str
     due_ms: int
     is_backfill: bool
+    is_inherited: bool = False  # the schedule has changed its author since
 
 
 class Problem(NamedTuple):
@@ -223,7 +218,7 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
         one.started,
         one.skipped,
         one.missed,
-        _plain(one.last_run),
+        _run_row(one.last_run),
         problem_row,
         backfill_row,
     )
@@ -252,7 +247,11 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
     return name, one
 
 
-def _plain(record: Author | Run | None) -> Row | None:
+def _run_row(run: Run | None) -> Row | None:
+    return None if run is None else tuple(run)[: 5 if run.is_inherited else 4]
+
+
+def _plain(record: Author | None) -> Row | None:
     return None if record is None else tuple(record)
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coord.core.auth.grants import Grants, caller_in
-from coord.core.base.access import USER, Principal, Thing, Verb
-from coord.core.base.context import Context
+from coord.core.base.access import ISOLATION_LEVEL, Thing, Verb
+from coord.core.base.authors import Author, current_rights
+from coord.core.base.context import Caller, Context
 from coord.core.base.refusal import Rejected, denied
-from coord.core.schedules.errors import author_is_gone
-from coord.core.schedules.records import Author, Run, Schedule, Target, task_of
+from coord.core.schedules.errors import author_is_gone, may_not_cancel
+from coord.core.schedules.records import Run, Schedule, Target, task_of
 from coord.core.schedules.state import STARTED, ScheduleTables
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import limits_in
@@ -26,12 +26,6 @@ from coord.core.workflows.state.records import Why, WorkflowState
 from coord.core.workflows.state.tables import find_definition
 
 START_US: Final = 200  # to start one run, without its payload
-
-
-def author_in(ctx: Context) -> Author | None:
-    """Return the user behind the request, or None without access control."""
-    caller = caller_in(ctx)
-    return None if caller is None else Author(caller.user, caller.since)
 
 
 def run_id_of(run: Run) -> str:
@@ -58,12 +52,12 @@ def check_rights(
 
 def grants_of(
     ctx: Context, tables: ScheduleTables, author: Author | None, target: Target
-) -> Grants | Rejected | None:
+) -> Caller | Rejected | None:
     """Return the author's current rights if they cover the target, and None if no rules hold."""
     if author is None or ctx.rules is None:
         return None
-    grants: Any = ctx.rules.caller_of(Principal(USER, author.user))
-    if not isinstance(grants, Grants) or grants.since != author.since:
+    grants = current_rights(ctx, author)
+    if grants is None:
         return author_is_gone(author.user)
     return check_rights(tables, grants, ctx.namespace, target) or grants
 
@@ -95,6 +89,21 @@ def start_run(
     tables.add_to_total(STARTED, 1)
     schedule.problem = None
     return run
+
+
+def check_cancel(
+    ctx: Context, tables: ScheduleTables, author: Caller | None, run: Run
+) -> Rejected | None:
+    """Return why an author may not cancel an open run. The workflows that were started under its
+    own settings need no further right."""
+    if author is None or ctx.level < ISOLATION_LEVEL:
+        return None
+    if run.workflow_id:
+        name = tables.flows.stored(tables.flows.workflows[run.serial]).definition.name
+        allowed = not run.is_inherited or author.may(Verb.MANAGE, Thing.WORKFLOW, ctx.name(name))
+    else:
+        allowed = author.may(Verb.SUBMIT, Thing.QUEUE, tables.tasks.tasks[run.serial].queue)
+    return None if allowed else may_not_cancel(author.user, run_id_of(run))
 
 
 def cancel_run(ctx: Context, tables: ScheduleTables, schedule: Schedule, run: Run) -> None:

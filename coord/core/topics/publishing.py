@@ -4,9 +4,11 @@ fail, so other domains can make it part of their own commands."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 from zlib import crc32
 
+from coord.core.base.access import ISOLATION_LEVEL
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.digests import mix_bytes
@@ -22,6 +24,7 @@ from coord.core.topics.records import (
     MESSAGE_ID_BYTES,
     MESSAGE_ID_TIMER,
     TOPIC_BYTES,
+    TOPIC_PREFIX,
     KnownId,
     Message,
     NewMessage,
@@ -34,6 +37,9 @@ from coord.core.topics.records import (
 from coord.core.topics.retention import enforce, rows_for
 from coord.core.topics.state import TopicTables
 from coord.pointers import is_pointer, parse
+
+REQUEST_ID: Final = "request-id"
+"""The header that directs a reply. In a mailbox, only the cluster may set it to a number."""
 
 _MESSAGE_US: Final = 25
 _HEADER_US: Final = 2
@@ -181,7 +187,9 @@ def _check_append(
     return None
 
 
-def publish(ctx: Context, tables: TopicTables, messages: Sequence[NewMessage]) -> Published:
+def publish(
+    ctx: Context, tables: TopicTables, messages: Sequence[NewMessage], *, is_request: bool = False
+) -> Published:
     """Store messages that `check_publish` has accepted."""
     offsets: list[int] = []
     duplicates: list[int] = []
@@ -202,7 +210,9 @@ def publish(ctx: Context, tables: TopicTables, messages: Sequence[NewMessage]) -
             offsets.append(known.offset)
             continue
         offset = max(topic.last_offset, floor) + 1
-        _append(ctx, tables, tables.topics.edit(name), offset, message, content)
+        is_foreign = REQUEST_ID in message.headers and not is_request
+        stored = _without_request_id(ctx, message) if is_foreign else message
+        _append(ctx, tables, tables.topics.edit(name), offset, stored, content)
         offsets.append(offset)
         added[message.topic] = added.get(message.topic, 0) + 1
     for pointer in pointers:  # last, because several messages may share one upload
@@ -213,6 +223,18 @@ def publish(ctx: Context, tables: TopicTables, messages: Sequence[NewMessage]) -
         ctx.announce(TopicEvent.CHANGED, topic.name)
         tables.notify(topic)
     return Published(tuple(offsets), tuple(duplicates))
+
+
+def _without_request_id(ctx: Context, message: NewMessage) -> NewMessage:
+    """Drop the header rather than reject it, because a forwarder may copy all headers."""
+    headers = dict(message.headers)
+    text = headers.pop(REQUEST_ID)
+    is_reserved = message.topic.startswith(TOPIC_PREFIX) and text.isascii() and text.isdigit()
+    return (
+        replace(message, headers=headers)
+        if is_reserved and ctx.level >= ISOLATION_LEVEL
+        else message
+    )
 
 
 def _append(

@@ -27,7 +27,7 @@ from coord.web.api.calls import converted
 from coord.web.api.json_writer import write_message
 from coord.web.api.large_values import Downloads
 from coord.web.api.methods import client_method
-from coord.web.callers import client_for
+from coord.web.callers import client_for, reader_of
 from coord.web.context import Web, web_of
 from coord.web.errors import invalid
 from coord.web.events import Event, EventStream
@@ -70,7 +70,7 @@ def _stream(request: Request, source: Callable[[Client, str, Position], Events])
             async for item in items:
                 yield item
 
-    return EventStream(web_of(request).streams, events())
+    return EventStream(web_of(request).streams, events(), reader_of(request))
 
 
 async def _output(client: Client, task_id: str, after: Position) -> Events:

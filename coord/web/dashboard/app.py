@@ -84,7 +84,7 @@ class _Dashboard:
         visit = Visit(request)
         wants_json = "application/json" in request.headers.get("accept", "")
         try:
-            await login.read_trusted_form(visit)
+            await login.read_trusted_form(visit, visit.settings.max_body_bytes)
             if visit.settings.read_only:
                 raise PermissionDeniedError("this dashboard is read-only", "PERMISSION_DENIED")
             async with self._connected(visit):

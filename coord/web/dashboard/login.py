@@ -23,6 +23,7 @@ from coord.web.dashboard.rendering import HEADERS, render
 from coord.web.dashboard.visit import HOME, BadInput, Visit
 from coord.web.errors import http_status
 
+_LOGIN_BYTES: Final = 65_536
 _FRESH_S: Final = 30.0
 _MAX_IDENTITIES: Final = 1_000
 _WHOAMI_TIMEOUT_MS: Final = 1_000
@@ -55,9 +56,9 @@ class Identities:
         return identity
 
 
-async def read_trusted_form(visit: Visit) -> None:
+async def read_trusted_form(visit: Visit, max_bytes: int = _LOGIN_BYTES) -> None:
     """Read a submitted form, and refuse it unless it came from one of our pages."""
-    await visit.read_form()
+    await visit.read_form(max_bytes)
     if not Cookies(visit.request).accepts(visit.text("csrf")):
         raise PermissionDeniedError(
             "the form has expired, or cookies are blocked. Reload the page and try again",

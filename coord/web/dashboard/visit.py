@@ -15,6 +15,7 @@ from starlette.requests import Request
 
 from coord.client import CallerIdentity, Client
 from coord.web.context import web_of
+from coord.web.dashboard.forms import MAX_FIELDS, parse_form
 
 HOME: Final = "overview"
 _MAX_NUMBER: Final = 2**63 - 1
@@ -55,15 +56,24 @@ class Visit:
 
     def check_url(self) -> None:
         """Refuse a query that is not UTF-8. Its fields would name something else."""
-        _require_utf8("URL", self.request.scope["query_string"])
+        try:
+            unquote_to_bytes(self.request.scope["query_string"]).decode()
+        except UnicodeDecodeError:
+            raise BadInput("The URL is not valid UTF-8.") from None
 
-    async def read_form(self) -> None:
+    async def read_form(self, max_bytes: int) -> None:
         """Add the fields of a submitted form to those of the query."""
         body = await self.request.body()
         self.check_url()
-        _require_utf8("form", body)
-        form = QueryParams(body.decode())
-        self.fields = QueryParams([*self.fields.multi_items(), *form.multi_items()])
+        if len(body) > max_bytes:
+            raise BadInput(f"The form exceeds the limit of {max_bytes:,} bytes.")
+        if body.count(b"&") >= MAX_FIELDS:
+            raise BadInput(f"The form exceeds the limit of {MAX_FIELDS:,} fields.")
+        try:
+            form = await parse_form(body)
+        except UnicodeDecodeError:
+            raise BadInput("The form is not valid UTF-8.") from None
+        self.fields = QueryParams([*self.fields.multi_items(), *form])
 
     @property
     def can_act(self) -> bool:
@@ -139,13 +149,6 @@ class Visit:
                 f"The field “{name}” is not valid JSON: {error}. Put text in double quotes."
             ) from None
         return text.encode()
-
-
-def _require_utf8(part: str, encoded: bytes) -> None:
-    try:
-        unquote_to_bytes(encoded).decode()
-    except UnicodeDecodeError:
-        raise BadInput(f"The {part} is not valid UTF-8.") from None
 
 
 def _not_json(constant: str) -> NoReturn:

@@ -18,7 +18,7 @@ from coord.web.api.calls import converted, json_response
 from coord.web.api.json_reader import read_message, split_documents
 from coord.web.api.methods import client_method
 from coord.web.api.operations import reach_a_node
-from coord.web.callers import check_writable, client_for, while_connected
+from coord.web.callers import check_writable, client_for, reader_of, while_connected
 from coord.web.context import web_of
 from coord.web.errors import invalid
 from coord.web.etcd import streams
@@ -115,7 +115,8 @@ async def _serve(request: Request) -> Response:
         )
         if not messages or (kind is Kind.OBSERVE and len(messages) > 1):
             raise invalid("the body must contain the request, as JSON")
-        return ResultStream(web_of(request).streams, _results(request, method, kind, messages))
+        results = _results(request, method, kind, messages)
+        return ResultStream(web_of(request).streams, results, reader_of(request))
     reply = await _call(request, method, kind, await converted(len(body), partial(read, body)))
     return json_response(await converted(reply.ByteSize(), partial(message_json, reply)))
 

@@ -9,12 +9,13 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.authors import refuse_task_token
 from coord.core.base.bounds import check_items, invalid, too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import Name
-from coord.core.base.refusal import Rejected, denied, limit_exceeded, session_required
+from coord.core.base.refusal import Rejected, limit_exceeded, session_required
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.domain import CommandSpec, Domain, Holding, under_way
@@ -219,8 +220,7 @@ def _limits(state: State, namespace: str, command: DeclareTaskTypes) -> Iterable
 def _refuse_task_token(
     state: State, caller: Any, namespace: str, command: DeclareTaskTypes
 ) -> Rejected | None:
-    """A declaration would outlive the task for which such a token was made."""
-    return None if caller.lease is None else denied(caller.user, Verb.WORK, Thing.QUEUE, namespace)
+    return refuse_task_token(state.level, caller, "task_types")
 
 
 def _cost(state: State, namespace: str, command: DeclareTaskTypes) -> int:

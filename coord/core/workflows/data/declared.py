@@ -7,9 +7,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from coord.core.base.access import Thing, Verb
+from coord.core.base.authors import current_rights
 from coord.core.base.context import Context
 from coord.core.base.json_values import LARGE
-from coord.core.base.refusal import Rejected
+from coord.core.base.refusal import Rejected, denied
 from coord.core.base.values import Value
 from coord.core.tasks.computed import DELAY
 from coord.core.tasks.declared.arguments import arguments_in, parse_payload, read_options
@@ -29,7 +31,7 @@ from coord.core.workflows.data.results import single_result
 from coord.core.workflows.definitions.model import Argument, ArgumentKind, Node
 from coord.core.workflows.errors import bad_option
 from coord.core.workflows.state.holding import values_in
-from coord.core.workflows.state.records import FlowNode, Parts, Workflow
+from coord.core.workflows.state.records import FlowNode, Parts, Stored, Workflow
 from coord.core.workflows.state.tables import FlowTables, version_of
 
 _WHOLE: Final = ""  # in place of a parameter's name: a payload with all arguments
@@ -63,6 +65,10 @@ def declared_task(
     declared = declaration_of(tables, workflow, spec)
     if declared is None or isinstance(spec, Rejected):
         return spec
+    stored = tables.stored(workflow)
+    is_added = unit is not None and unit[0] >= len(stored.definition.nodes)  # by a worker
+    if not is_added and (refused := check_author(ctx, stored, declared.limits)):
+        return refused
     texts = {one.option: "" for one in open_options(declared, spec)}
     if texts and unit is not None:
         sources = _sources(ctx, tables, workflow, spec, declared, unit)
@@ -83,6 +89,17 @@ def declared_task(
     if isinstance(found, TaskSpec):  # its workflow decides these
         found.retention_ms, found.not_before_unix_ms = spec.retention_ms, spec.not_before_unix_ms
     return found
+
+
+def check_author(ctx: Context, stored: Stored, limits: Iterable[str]) -> Rejected | None:
+    """Refuse declared limits that a definition's author may not use. A definition outlives its
+    author, because it runs for the users who start it."""
+    author = current_rights(ctx, stored.author)
+    if author is not None:
+        for name in limits:
+            if not author.may(Verb.USE, Thing.LIMIT, (stored.namespace, name)):
+                return denied(author.user, Verb.USE, Thing.LIMIT, stored.namespace)
+    return None
 
 
 def declaration_of(tables: FlowTables, workflow: Workflow, spec: Any) -> TaskType | None:

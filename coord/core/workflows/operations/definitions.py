@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.authors import author_in
 from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
@@ -21,6 +22,7 @@ from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.workflows import legacy
 from coord.core.workflows.data.declared import (
+    check_author,
     limits_declared_for,
 )
 from coord.core.workflows.definitions.model import Definition, digests_of, queues_of
@@ -93,6 +95,7 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
     key, name = (ctx.namespace, command.digest), ctx.name(command.definition.name)
     stored = tables.definitions.get(key)
     if stored is not None and not stored.deleted:
+        _take_over_if_blocked(ctx, tables, stored)
         return DefinitionPut(stored.digest, stored.version, stored.create_revision)
     for digest in sorted(digests_of(command.definition.nodes)):
         if find_definition(tables, ctx.namespace, digest) is None:
@@ -116,8 +119,19 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
         tables.tally.add_definition(name)
         tables.size += stored_size(stored)
         need_children(tables, stored, 1)
+    stored.author = author_in(ctx)
     tables.versions[name] = [*digests, command.digest]
     return DefinitionPut(stored.digest, version, stored.create_revision)
+
+
+def _take_over_if_blocked(ctx: Context, tables: FlowTables, stored: Stored) -> None:
+    """Make the caller the author, if the present one may not use a newly declared limit."""
+    if stored.author in (None, author_in(ctx)):
+        return
+    nodes, handlers = stored.definition.nodes, stored.definition.cleanup.handlers()
+    if check_author(ctx, stored, limits_declared_for(tables.tasks, ctx.namespace, nodes, handlers)):
+        tables.definitions.edit((ctx.namespace, stored.digest)).author = author_in(ctx)
+        ctx.next_revision()
 
 
 PUT_DEFINITION: Final = CommandSpec(

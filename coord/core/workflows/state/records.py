@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
 
+from coord.core.base.authors import Author
 from coord.core.base.names import Name
 from coord.core.base.values import Value
 from coord.core.tasks.flows import CommittedItem
@@ -157,6 +158,7 @@ class Stored:
     create_revision: int
     create_wall_ms: int = 0
     deleted: bool = False  # only what is known already still uses it
+    author: Author | None = None
     # ---- derived
     instances: int = 0
     needed: int = 0  # definitions with a node that starts it

@@ -7,6 +7,7 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Any, Final
 
+from coord.core.base.authors import author_at, with_author
 from coord.core.base.names import name_in_row, name_row
 from coord.core.base.request import labels_in_row, labels_of
 from coord.core.base.table import GivenRow, Row
@@ -352,7 +353,7 @@ _NEW_NODE: Final = _node_row(FlowNode())
 
 
 def encode_stored(_: tuple[str, str], one: Stored) -> Row:
-    return (
+    row = (
         one.namespace,
         one.digest,
         one.version,
@@ -362,11 +363,13 @@ def encode_stored(_: tuple[str, str], one: Stored) -> Row:
         one.create_wall_ms,
         one.deleted,
     )
+    return with_author(row, one.author)
 
 
 def decode_stored(row: GivenRow) -> tuple[tuple[str, str], Stored]:
-    namespace, digest, version, source, definition, *others = row
+    namespace, digest, version, source, definition, *others = row[:8]
     one = Stored(namespace, digest, version, source, _definition_in_row(definition), *others)
+    one.author = author_at(row, 8)
     return (namespace, digest), one
 
 

@@ -10,11 +10,13 @@ from typing import Any, Final
 from coord.core.base.access import Need, Span, Spans, Thing, Verb, beginning_with, only
 from coord.core.base.bounds import too_many
 from coord.core.base.limits import LIMITS
-from coord.core.base.names import end_of
+from coord.core.base.names import Name, end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read, Value, size_of
-from coord.core.mailboxes.instances import instance_of
+from coord.core.domains import text_of
+from coord.core.mailboxes.instances import agent_of, instance_of
 from coord.core.mailboxes.requests import MailboxEvent, failure_of
+from coord.core.mailboxes.rights import check_author
 from coord.core.mailboxes.state import GROUP_PREFIX, MailboxTables, Request, mailbox_tables
 from coord.core.state import State
 from coord.core.tasks.records import task_id_of
@@ -134,12 +136,17 @@ class MailboxService:
             unread=tables.topics.topics[(namespace, topic)].count,
             waiting=len(tables.tasks.mail.waiting.get(name) or ()),
             task_id=task_id_of(instance) if instance else "",
+            blocked=self._why_blocked(name),
         )
         if subscription is not None:
             found = subscription_info(tables.topics, subscription, self._backend.clock.now_ms())
             info.unread, info.oldest_ms = found.lag, found.lag_ms
             info.dead_letters = found.dead_letters
         return info
+
+    def _why_blocked(self, mailbox: Name) -> str:
+        refused = check_author(self._backend.state.ctx, mailbox, agent_of(self._tables, mailbox))
+        return "" if refused is None else text_of(refused)
 
     async def members(self, call: Call) -> bytes:
         """Return the mailboxes of a group."""
@@ -154,6 +161,12 @@ class MailboxService:
         await self._backend.read(call, answer_bytes=MAX_PAGE_BYTES)
         agents, response = self._tables.agents, pb.ListMailboxAgentsResponse()
         for name in agents.keys_between((call.namespace, ""), end_of(call.namespace)):
-            spec = agents[name].spec
-            response.agents.add(name=name[1], queue=spec.queue, type=spec.type)
+            spec, author = agents[name].spec, agents[name].author
+            response.agents.add(
+                name=name[1],
+                queue=spec.queue,
+                type=spec.type,
+                author="" if author is None else author.user,
+                blocked=self._why_blocked(name),
+            )
         return self._backend.show(response)

@@ -30,7 +30,7 @@ from coord.web.dashboard.recorded import BRIEFLY_MS, if_available, if_recorded
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
-from coord.web.events import Event, EventStream
+from coord.web.events import Event, EventStream, Reader
 
 section = Section()
 
@@ -209,7 +209,8 @@ async def output(visit: Visit) -> Response:
     if not (token.isdecimal() and number.isdecimal() and len(position) < 40):
         raise BadInput("The position in the output is invalid.")
     events = _output(visit, visit.required("id"), (int(token), int(number)))
-    response = EventStream(visit.web.streams, events)
+    reader = Reader(Cookies(visit.request).token, visit.namespace)
+    response = EventStream(visit.web.streams, events, reader)
     response.headers.update(HEADERS)
     return response
 
