@@ -172,7 +172,8 @@ class Domain:
     `check` raises InvariantViolation. `due` is keyed by the kinds of the domain's timers,
     `holdings` by the kinds of keys that sessions hold, and `replies` by their numbers in snapshots.
     `sentences` are for refusals that only this domain gives. `level_raised` runs at the end of a
-    batch that has raised the feature level, and receives the level before it."""
+    batch that has raised the feature level, and receives the level before it. `bind` runs once
+    the rows are loaded, before the first batch."""
 
     name: str
     tables: MakeTables
@@ -191,6 +192,7 @@ class Domain:
     steps: Steps | None = None
     value_tables: tuple[ValueTable, ...] = ()
     level_raised: Callable[[Context, Any, int], None] | None = None
+    bind: Callable[[State, Any], None] | None = None
 
 
 def always(command: Any) -> bool:

@@ -32,6 +32,7 @@ from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
 from coord.core.mailboxes.domain import MAILBOXES
 from coord.core.registry import Registry
+from coord.core.reserves import RESERVES
 from coord.core.schedules.commands import SCHEDULES
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
@@ -69,6 +70,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     FENCES,
     HISTORY,
     EXTENSIONS,
+    RESERVES,
     MAILBOXES,  # last: see its module
     ERASURE,  # it only has a command
 )

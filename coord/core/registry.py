@@ -107,6 +107,8 @@ class Registry:
                 bound.due[kind] = (due, tables)
             for kind, holding in domain.holdings.items():
                 releases.append((int(kind), Release(holding.let_go, tables, holding.by_key)))
+            if domain.bind is not None:
+                domain.bind(state, tables)
             if domain.chore is not None:
                 bound.chores.append((domain.chore, tables))
             if domain.follow is not None:

@@ -187,7 +187,7 @@ def _check_new(
             return held.rejected
     elif len(tables.tokens_by_user.get(user, ())) >= ctx.limits.max_tokens_per_user:
         return limit_exceeded("tokens_of_one_user", ctx.limits.max_tokens_per_user)
-    if len(tables.tokens) >= ctx.limits.max_tokens:
+    if len(tables.tokens) >= ctx.limits.max_tokens and not ctx.has_reserve("tokens"):
         return limit_exceeded("tokens", ctx.limits.max_tokens)
     return None
 

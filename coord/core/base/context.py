@@ -80,6 +80,7 @@ class Context:
         "now_ms",
         "on_hold",
         "refs",
+        "reserves",
         "restoring",
         "retentions",
         "revision",
@@ -108,6 +109,7 @@ class Context:
         # Of the current request. None: no rules hold for it.
         self.caller: Caller | None = None
         self.rules: Rules | None = None  # None: no rules hold
+        self.reserves: dict[str, Any] = {}  # by pool: see coord.core.reserves
         # ---- after a restore: see coord.core.cluster.hold
         self.restoring = False
         self.on_hold = False
@@ -130,6 +132,10 @@ class Context:
     def name(self, name: str) -> Name:
         """Return a name from the request, in the namespace of the request."""
         return (self.namespace, name)
+
+    def has_reserve(self, pool: str, amount: int = 1) -> bool:
+        """Return whether the caller may add to a full pool, from its share of the reserve."""
+        return self.caller is not None and bool(self.reserves[pool].admits(amount))
 
     def next_revision(self) -> int:
         """Allocate the next revision. The caller must then make the change that it numbers."""

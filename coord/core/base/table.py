@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import islice
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from sortedcontainers import SortedDict
 
@@ -62,6 +62,14 @@ class ViewBudget:
         self.held_bytes -= count
 
 
+class Observer(Protocol):
+    """Is notified after a command or a timer has added or removed a record."""
+
+    def inserted(self, key: Any, record: Any) -> None: ...
+
+    def removed(self, key: Any) -> None: ...
+
+
 class Table(Generic[K, V]):
     """Records by key. Keys must have a total order that is the same on every node: integers, text,
     bytes, or tuples of these.
@@ -79,6 +87,7 @@ class Table(Generic[K, V]):
         "_views",
         "get",
         "name",
+        "observers",
         "place",
         "size",
         "value_columns",
@@ -98,6 +107,7 @@ class Table(Generic[K, V]):
         self.name = name
         self.value_columns = value_columns
         self.place = place
+        self.observers: tuple[Observer, ...] = ()
         self._encode = encode
         self._decode = decode
         self._rows: ShardedDict[K, V] = ShardedDict()
@@ -163,6 +173,9 @@ class Table(Generic[K, V]):
             for view in self._views:
                 view.keep_absence(key)
         self._keys.add(key)
+        if self.observers:
+            for observer in self.observers:
+                observer.inserted(key, record)
 
     def edit(self, key: K) -> V:
         """Return a record that the caller may change in place. Raises KeyError if there is none."""
@@ -184,6 +197,9 @@ class Table(Generic[K, V]):
         record = self._rows.pop(key)
         self._keys.remove(key)
         self.size -= 1
+        if self.observers:
+            for observer in self.observers:
+                observer.removed(key)
         return record
 
     def pop_first(self) -> tuple[K, V]:
@@ -194,6 +210,8 @@ class Table(Generic[K, V]):
         self._rows.pop(key)
         self._keys.pop_first()
         self.size -= 1
+        for observer in self.observers:
+            observer.removed(key)
         return key, record
 
     def row(self, key: K) -> Row:

@@ -70,7 +70,7 @@ def _grant(ctx: Context, store: KvStore, command: GrantLease) -> Rejected | Leas
     leases = store.leases
     if command.lease_id and command.lease_id in leases.table:
         return refuse(Reason.LEASE_EXISTS, ("lease", str(command.lease_id)))
-    if len(leases) >= ctx.limits.max_leases:
+    if len(leases) >= ctx.limits.max_leases and not ctx.has_reserve("leases"):
         return limit_exceeded("leases", ctx.limits.max_leases)
     lease_id = command.lease_id or leases.new_id(ctx.revision)
     ttl_s = max(command.ttl_s, MIN_TTL_S)

@@ -379,7 +379,11 @@ def _transact(ctx: Context, store: KvStore, command: KvTxn) -> Rejected | KvTxnR
         if ctx.level:
             limit = ctx.limits.max_keys
             free = max(0, limit - len(store))
-            if free < ctx.limits.max_txn_ops and _puts(command) > free:
+            if (
+                free < ctx.limits.max_txn_ops
+                and _puts(command) > free
+                and not ctx.has_reserve("keys", _puts(command))
+            ):
                 return limit_exceeded("keys", limit)
             budget.require(_rows_named(store, command))  # before iterating over any of them
         chosen = _plan(draft, command, budget)

@@ -102,7 +102,12 @@ def validate_put(command: KvPut, level: int) -> Rejected | None:
 
 def _put(ctx: Context, store: KvStore, command: KvPut) -> Rejected | KvPutReply:
     before = store.live.get(command.key)
-    if before is None and ctx.level and len(store) >= ctx.limits.max_keys:
+    if (
+        before is None
+        and ctx.level
+        and len(store) >= ctx.limits.max_keys
+        and not ctx.has_reserve("keys")
+    ):
         return limit_exceeded("keys", ctx.limits.max_keys)
     lease, key = check_lease(ctx, store, command), check_kept_key(command, before is not None)
     refused = (lease or key) if ctx.level else (key or lease)

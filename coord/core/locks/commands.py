@@ -213,7 +213,8 @@ def _check_share(
     """Return why the calling session cannot have another lock or wait. Level 0 has no shares."""
     own = len(held_by(tables.sessions.sessions[ctx.session_id], kind))
     if ctx.level and beyond_share(own + 1, total + 1, limit):
-        return share_exceeded("session", own, what, limit)
+        pool = "locks" if kind == LOCK else "lock_shares" if kind == SHARE else "lock_waiters"
+        return None if ctx.has_reserve(pool) else share_exceeded("session", own, what, limit)
     return None
 
 

@@ -150,7 +150,8 @@ def _set_agent(ctx: Context, tables: MailboxTables, command: SetAgent) -> Reject
     name, spec, agents = ctx.name(command.name), command.task, tables.agents
     old = agents.get(name)
     if old is None and spec is not None:
-        if agents.rank(end_of(name[0])) - agents.rank((name[0], "")) >= MAX_AGENTS:
+        count = agents.rank(end_of(name[0])) - agents.rank((name[0], ""))
+        if count >= MAX_AGENTS and not ctx.has_reserve("agents"):
             return limit_exceeded("agents_of_one_namespace", MAX_AGENTS)
         refused = check_room(ctx, tables.tasks, 0, agent_size(Agent(spec)))
         if refused is not None:
@@ -178,13 +179,18 @@ def _replace_agent(
     agents = tables.agents
     old = agents.get(name)
     if old is not None:
-        tables.account(name[0], -agent_size(agents.remove(name)))
+        tables.account(name[0], -agent_size(old))
     if spec is None:
+        if old is not None:
+            agents.remove(name)
         ctx.timers.disarm(SWEEP_TIMER, name)
         return Done(ctx.next_revision())
     agent = Agent(spec) if old is None else Agent(spec, old.swept, old.sweep_at_ms)
     agent.author = author
-    agents.insert(name, agent)
+    if old is None:
+        agents.insert(name, agent)
+    else:
+        agents.replace(name, agent)
     tables.account(name[0], agent_size(agent))
     has_moved = old is not None and (old.spec.queue, old.spec.type) != (spec.queue, spec.type)
     if old is None or (has_moved and ctx.level >= RECOVERY_LEVEL) or check_author(ctx, name, old):

@@ -226,7 +226,11 @@ def _check_references(ctx: Context, tables: ScheduleTables, target: Target) -> R
 def _check_quotas(
     ctx: Context, tables: ScheduleTables, found: Schedule | None, new: Schedule
 ) -> Rejected | None:
-    if found is None and len(tables.schedules) >= ctx.limits.max_schedules:
+    if (
+        found is None
+        and len(tables.schedules) >= ctx.limits.max_schedules
+        and not ctx.has_reserve("schedules")
+    ):
         return limit_exceeded("schedules", ctx.limits.max_schedules)
     growth = new.size - (0 if found is None else found.size)
     return check_room(ctx, tables.tasks, 0, growth) if growth > 0 else None

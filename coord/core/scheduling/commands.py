@@ -161,7 +161,7 @@ def _set_limit(ctx: Context, tables: SchedulingTables, command: SetLimit) -> Rej
             return Done(ctx.next_revision())
     if name not in tables.limits:
         most = ctx.limits.max_limits
-        if len(tables.limits) >= most:
+        if len(tables.limits) >= most and not ctx.has_reserve("limits"):
             return limit_exceeded("named_limits", most)
         tables.limits.insert(name, Limit(name))
     return _change_limit(ctx, tables, limit_in(name, command))

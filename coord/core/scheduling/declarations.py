@@ -60,20 +60,26 @@ class Declarations:
         """Return a version's declarations of one kind, by name."""
         return {key[3]: self.rows[key] for key in self.rows.keys_between(*_span(version, kind))}
 
-    def keep(self, version: Name, kind: Declared, name: str, new: Declaration) -> bool:
+    def keep(
+        self, ctx: Context, version: Name, kind: Declared, name: str, new: Declaration
+    ) -> bool:
         """Add or replace a declaration. Return False if there is no capacity for it."""
         key, (low, high) = (version[0], version[1], int(kind), name), _span(version, kind)
         old = self.rows.get(key)
-        size = self.size + new.size - (0 if old is None else old.size)
-        if size > MAX_DECLARED_BYTES:
+        growth = new.size - (0 if old is None else old.size)
+        is_full = growth > 0 and self.size + growth > MAX_DECLARED_BYTES
+        if is_full and not ctx.has_reserve("declared_bytes", new.size):
             return False
         if old is not None:
-            self.rows.replace(key, new._replace(is_addition=old.is_addition))
-        elif self.rows.rank(high) - self.rows.rank(low) < MAX_DECLARATIONS:
-            self.rows.insert(key, new)
-        else:
+            new = new._replace(is_addition=old.is_addition)
+            if not growth:
+                self.rows.replace(key, new)
+                return True
+            self.size -= self.rows.remove(key).size  # so that the reserve sees the new size
+        elif self.rows.rank(high) - self.rows.rank(low) >= MAX_DECLARATIONS:
             return False
-        self.size = size
+        self.rows.insert(key, new)
+        self.size += new.size
         return True
 
     def apply(self, ctx: Context, version: Name) -> None:

@@ -187,7 +187,7 @@ class Versions:
         if sum([len(one) for one in types.values()]) > MAX_HANDLED:
             return limit_exceeded("pairs_of_a_queue_and_a_task_type_in_one_version", MAX_HANDLED)
         if known is None:
-            refused = self._make_room(name[0])
+            refused = self._make_room(ctx, name[0])
             if refused is not None:
                 return refused
             version.is_recorded = ctx.level >= DECLARATIONS_LEVEL
@@ -237,20 +237,35 @@ class Versions:
             return version
         self.elect(ctx, version.name, is_declaring=True)
         is_first = self.declarations.get(version.name, kind, name) is None
-        if not self.declarations.keep(version.name, kind, name, new) and not version.is_current:
+        if (
+            not self.declarations.keep(ctx, version.name, kind, name, new)
+            and not version.is_current
+        ):
             return limit_exceeded("declarations_of_one_version", MAX_DECLARATIONS)
+        if ctx.caller is not None and not self._has_rival(version, declarer):
+            return True
         if version.is_current or not new.is_addition:
             return version.is_current
         if self.leader(version) is None:
             return is_first
         return kind is Declared.AGENT and version.share > 0  # its runs may send to the agent
 
+    def _has_rival(self, version: Version, declarer: AppVersion) -> bool:
+        """Return whether another version handles the declarer's own tasks. Any user can add its
+        queues to a version's name, and so make peers of versions that have nothing in common."""
+        types = {queue: version.types[queue] for queue in declarer.queues if queue in version.types}
+        own, peers = Version(version.name, 0, types), self.peers(version)
+        return not types or any(one is not version and one.overlaps(own) for one in peers)
+
     def note_definition(self, ctx: Context, version: Version, name: str, digest: str) -> None:
         """Record which definition of a workflow a version uses."""
         new = Declaration((digest,))
         known = self.declarations.get(version.name, Declared.WORKFLOW, name)
-        if ctx.level >= DECLARATIONS_LEVEL and known != new:
-            self.declarations.keep(version.name, Declared.WORKFLOW, name, new)
+        may_replace = ctx.caller is None or ctx.caller.may(
+            Verb.SUBMIT, Thing.WORKFLOW, ctx.name(name)
+        )
+        if ctx.level >= DECLARATIONS_LEVEL and known != new and (known is None or may_replace):
+            self.declarations.keep(ctx, version.name, Declared.WORKFLOW, name, new)
 
     def definition_in_effect(self, name: Name, digests: list[str]) -> str:
         """Choose among the definitions of a workflow, which are listed oldest first. The latest
@@ -273,13 +288,17 @@ class Versions:
                 return digest
         return digests[-1]
 
-    def _make_room(self, namespace: str) -> Rejected | None:
+    def _make_room(self, ctx: Context, namespace: str) -> Rejected | None:
         """Evict the oldest versions that have no workers, no work and no share."""
         versions, uses = list(self.of_namespace(namespace)), self.uses.get(namespace, {})
         idle = [one for one in versions if not one.share and one.name[1] not in uses]
         idle.sort(key=lambda one: one.create_revision)
         over = max(len(versions) + 1 - MAX_VERSIONS, len(self.known) + 1 - MAX_ALL_VERSIONS)
-        if over > len(idle):
+        fits_here = len(versions) - len(idle) < MAX_VERSIONS or ctx.has_reserve(
+            "namespace_versions"
+        )
+        fits = len(self.known) - len(idle) < MAX_ALL_VERSIONS or ctx.has_reserve("versions")
+        if not (fits_here and fits):
             if len(versions) >= MAX_VERSIONS:
                 return limit_exceeded("versions_in_use_in_one_namespace", MAX_VERSIONS)
             return limit_exceeded("versions", MAX_ALL_VERSIONS)

@@ -34,7 +34,8 @@ _ROWS_A_STEP: Final = 4  # a step is one unit of a batch's expiry budget
 def check_new_topics(ctx: Context, tables: TopicTables, count: int) -> Rejected | None:
     """Return why `count` more topics cannot be created, or None."""
     limit = ctx.limits.max_topics
-    return limit_exceeded("topics", limit) if len(tables.topics) + count > limit else None
+    fits = len(tables.topics) + count <= limit or ctx.has_reserve("topics", count)
+    return None if fits else limit_exceeded("topics", limit)
 
 
 def create_topic(ctx: Context, tables: TopicTables, name: Name, settings: TopicSettings) -> Topic:
@@ -69,7 +70,9 @@ def check_new_subscription(
     limits = ctx.limits
     if topic is not None and len(topic.subscriptions) >= limits.max_subscriptions_per_topic:
         return limit_exceeded("subscriptions_of_one_topic", limits.max_subscriptions_per_topic)
-    if len(tables.subscriptions) >= limits.max_subscriptions:
+    if len(tables.subscriptions) >= limits.max_subscriptions and not ctx.has_reserve(
+        "subscriptions"
+    ):
         return limit_exceeded("subscriptions", limits.max_subscriptions)
     return None
 

@@ -30,6 +30,7 @@ from coord.rpc.paging import MAX_PAGE_BYTES
 from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.topics.large_values import message_blob, topic_read, topic_worked_on
 from coord.runtime import errors
+from coord.runtime.shares import Shares
 
 _PATH: Final = "/coord.v1.Blobs/"
 _KIND: Final = BlobKind.WRITE_BLOB
@@ -40,7 +41,7 @@ _CURSOR: Final = re.compile(r"([0-9]{1,20})/(.*)")
 # A small write waits for the chunks that are ahead of it in the log, so these are few. Others wait
 # here in order of arrival, and concurrent uploads take turns.
 _CHUNKS_IN_FLIGHT: Final = 1
-_MAX_WAITING_CHUNKS: Final = 64
+_MAX_WAITING_CHUNKS: Final = 64  # of one user, which is half of the total
 _UNPACED_BYTES: Final = 65_536
 
 
@@ -95,7 +96,7 @@ class BlobService:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._turn = asyncio.Semaphore(_CHUNKS_IN_FLIGHT)
-        self._waiting = 0
+        self._waiting = Shares(2 * _MAX_WAITING_CHUNKS)
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
@@ -123,18 +124,18 @@ class BlobService:
     async def _take_turn(self, call: Call) -> None:
         """Raises CallError BUSY, so that the client tries again, if the wait is too long."""
         busy = errors.busy(RETRY_AFTER_MS, "too many uploads are in progress")
-        if self._waiting >= _MAX_WAITING_CHUNKS:
+        if not self._waiting.may_take(call.owner, 1):
             raise busy
         now = asyncio.get_running_loop().time()
         limit_s = min(call.last_word_at(now) - now, LIMITS.upload_ttl_ms / 1000)
-        self._waiting += 1
+        self._waiting.take(call.owner, 1)
         try:
             async with asyncio.timeout(limit_s):
                 await self._turn.acquire()
         except TimeoutError:
             raise busy from None
         finally:
-            self._waiting -= 1
+            self._waiting.give_back(call.owner, 1)
 
     async def read(self, call: Call) -> bytes:
         """Return one chunk."""

@@ -16,9 +16,10 @@ from coord.core.base.values import Read
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, checked
 from coord.runtime import errors
+from coord.runtime.shares import Shares
 from coord.workflow.sandbox import SandboxError
 
-_MAX_WAITING: Final = 64
+_MAX_WAITING: Final = 64  # of one user, which is half of the total
 _RETRY_AFTER_MS: Final = 1_000
 
 T = TypeVar("T")
@@ -31,7 +32,7 @@ class Sandboxed:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._thread = ThreadPoolExecutor(1, "coord-schemas")
-        self._waiting = 0
+        self._waiting = Shares(2 * _MAX_WAITING)
         self._has_upload = False
 
     async def run_on_upload(self, call: Call, pointer: Any, check: Callable[[list[bytes]], T]) -> T:
@@ -40,7 +41,7 @@ class Sandboxed:
             raise errors.busy(_RETRY_AFTER_MS, "another large input is being validated")
         self._has_upload = True
         try:
-            return await self.run(partial(check, await self._read_upload(call, pointer)))
+            return await self.run(call, partial(check, await self._read_upload(call, pointer)))
         finally:
             self._has_upload = False
 
@@ -59,11 +60,10 @@ class Sandboxed:
             await asyncio.sleep(0)
         return pieces
 
-    async def run(self, check: Callable[[], T]) -> T:
+    async def run(self, call: Call, check: Callable[[], T]) -> T:
         """Return the result of a blocking call. Raises CallError BUSY."""
-        if self._waiting >= _MAX_WAITING:
+        if not self._waiting.try_take(call.owner, 1):
             raise errors.busy(_RETRY_AFTER_MS)
-        self._waiting += 1
         try:
             if clock.is_virtual():  # it would not wait for a child that is slow to start
                 return check()
@@ -73,4 +73,4 @@ class Sandboxed:
             cause = "the node's process for checking JSON Schemas is unavailable (see its log)"
             raise errors.busy(_RETRY_AFTER_MS, cause) from error
         finally:
-            self._waiting -= 1
+            self._waiting.give_back(call.owner, 1)

@@ -175,9 +175,9 @@ def _make_room(ctx: Context, tables: TypeTables, queue: Name, size: int) -> Reje
             if (extra > 0 or excess > 0) and may_leave and one not in leaving[:1]:
                 leaving.append(one)
                 extra, excess = extra - 1, excess - one.size
-    if extra > 0:
+    if extra > 0 and not ctx.has_reserve("catalogs"):
         return limit_exceeded("declarations_of_task_types", limits.max_declarations)
-    if excess > 0:
+    if excess > 0 and not ctx.has_reserve("catalog_bytes", size):
         return limit_exceeded("bytes_of_declared_task_types", limits.max_declared_bytes)
     for one in leaving:
         declared.remove(one)

@@ -278,7 +278,8 @@ def check_gang(
 def check_new_queues(ctx: Context, tables: TaskTables, count: int) -> Rejected | None:
     """Return why `count` more queues cannot be created, or None."""
     limit = ctx.limits.max_queues
-    return limit_exceeded("queues", limit) if len(tables.queues) + count > limit else None
+    fits = len(tables.queues) + count <= limit or ctx.has_reserve("queues", count)
+    return None if fits else limit_exceeded("queues", limit)
 
 
 def kept_tasks(queue: Queue) -> int:

@@ -109,7 +109,8 @@ def check_workflow_room(ctx: Context, tables: FlowTables) -> Rejected | None:
     limit, extensions = ctx.limits.max_workflows, tables.tasks.extensions
     if len(tables.workflows) < limit:
         return None
-    if len(tables.workflows) - len(extensions.pool(WORKFLOW_COUNT).serials) >= limit:
+    count = len(tables.workflows) - len(extensions.pool(WORKFLOW_COUNT).serials)
+    if count >= limit and not ctx.has_reserve("workflows"):
         return limit_exceeded("workflows", limit)
     extensions.press(WORKFLOW_COUNT)
     return None

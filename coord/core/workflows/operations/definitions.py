@@ -103,7 +103,8 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
     # From level 9 on, deleted definitions do not count, because failed runs keep them for weeks.
     counts_deleted = ctx.level < EXTENSIONS_LEVEL and stored is None
     limit = ctx.limits.max_definitions
-    if (len(tables.definitions) if counts_deleted else tables.live_definitions) >= limit:
+    count = len(tables.definitions) if counts_deleted else tables.live_definitions
+    if count >= limit and not ctx.has_reserve("definitions"):
         return limit_exceeded("definitions", limit)
     tables.live_definitions += 1
     digests = tables.versions.get(name, [])

@@ -39,7 +39,7 @@ class WorkflowSchemas:
         """Raise CallError if a schema is none, or if a value does not match the schema that the
         definition has for it."""
         if isinstance(command, PutDefinition):
-            await self._check_schemas(command.definition)
+            await self._check_schemas(call, command.definition)
         elif isinstance(command, StartWorkflow):
             is_large = is_pointer(command.input)
             state = await self._backend.newest() if is_large else self._backend.state
@@ -47,28 +47,30 @@ class WorkflowSchemas:
             if schema and is_large:
                 await self._compare_upload(call, schema, command.input)
             else:
-                await self._compare("input", schema, command.input)
+                await self._compare(call, "input", schema, command.input)
         elif isinstance(command, Decide) and (command.approve or command.answer):
             tables, caller = flow_tables(self._backend.state), self._backend.rules.caller(call)
             schema = checked(answer_schema(tables, call.namespace, command, caller))
-            await self._compare("answer", schema, command.answer)
+            await self._compare(call, "answer", schema, command.answer)
 
-    async def _check_schemas(self, definition: Definition) -> None:
+    async def _check_schemas(self, call: Call, definition: Definition) -> None:
         schemas: dict[Path, bytes] = {("input_schema",): definition.input_schema}
         for node in definition.nodes:
             if isinstance(node.does, Approval):
                 schemas[(f"nodes.{node.name}.approve.answer_schema",)] = node.does.answer_schema
         schemas = {path: schema for path, schema in schemas.items() if schema}
         if schemas and (
-            found := await self._sandboxed.run(partial(schema_problems, schemas, on_node=True))
+            found := await self._sandboxed.run(
+                call, partial(schema_problems, schemas, on_node=True)
+            )
         ):
             field = found[0].path[0]
             own = [replace(one, path=one.path[1:]) for one in found if one.path[0] == field]
             _raise(str(field), map(str, own))
 
-    async def _compare(self, field: str, schema: bytes, value: bytes) -> None:
+    async def _compare(self, call: Call, field: str, schema: bytes, value: bytes) -> None:
         if schema:
-            _raise(field, await self._sandboxed.run(partial(value_problems, schema, value)))
+            _raise(field, await self._sandboxed.run(call, partial(value_problems, schema, value)))
 
     async def _compare_upload(self, call: Call, schema: bytes, pointer: bytes) -> None:
         compare = partial(value_problems, schema)
