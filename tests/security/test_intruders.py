@@ -14,6 +14,8 @@ import pytest
 from coord.codec.row import PROTO_METHODS
 from coord.core.domains import REGISTRY
 from coord.core.journal import commands as journal_handlers
+from coord.core.tasks.records import serial_of
+from coord.core.tasks.tables import TaskTables
 from coord.pb import output_pb2, stream_pb2, work_pb2
 from tests.support.intruders import (
     Fields,
@@ -181,6 +183,41 @@ async def breaches(node: Secured, known: Known, eve: Person, cases_of: Any) -> l
 async def test_an_intruder_changes_nothing_and_learns_nothing(intruder: Any, cases_of: Any) -> None:
     async with victim() as (node, known):
         assert await breaches(node, known, await intruder(node), cases_of) == []
+
+
+async def damage_by_tenant(node: Secured, known: Known, cases: Cases) -> list[str]:
+    """Make requests in another namespace, where they are allowed. IDs and tokens are global, so
+    each command has to check itself that they belong to its namespace."""
+    eve, found = await node.person("eve", ("admin", "team"), namespace="team"), []
+    session = await eve.open_session(600_000)
+    # The victim's rows, without the counters of the whole cluster.
+    owned = {one for one in rows(node, session) if not one[0].endswith(("_meta", "_totals"))}
+    for method, fields in cases:
+        _, text = await attempt(eve, method, 0 if "header" in fields else session, **fields)
+        if "classified" in text:
+            found.append(f"{method} leaks: {text}")
+        lost = owned.difference(rows(node, session))
+        found += [f"{method} changes {table}" for table, _ in lost]
+        owned -= lost
+    return found
+
+
+async def test_a_tenant_with_the_same_names_and_ids_reaches_only_its_own_namespace() -> None:
+    async with victim() as (node, known):
+        assert await damage_by_tenant(node, known, all_cases(known)) == []
+
+
+async def test_a_lookup_that_ignores_the_namespace_is_found(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    if not journal_handlers.__file__.endswith(".py"):
+        pytest.skip("a compiled core cannot be patched")
+    async with victim() as (node, known):
+        monkeypatch.setattr(
+            TaskTables, "task_here", lambda self, _, name: self.tasks.get(serial_of(name))
+        )
+        cases = [one for one in all_cases(known) if one[0].startswith("Tasks/S")]
+        assert "Tasks/SetPriority changes tasks" in await damage_by_tenant(node, known, cases)
 
 
 def effects(known: Known) -> Cases:

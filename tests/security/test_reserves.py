@@ -51,7 +51,7 @@ def define(name: str) -> Any:
 
 
 def declare(name: str) -> DeclareTaskTypes:
-    return DeclareTaskTypes(name, "", "f", (TaskType("t"),))
+    return DeclareTaskTypes(name, "", "f", (TaskType("t", options=TaskSpec("", b"")),))
 
 
 def pin(name: str) -> SubmitTasks:
@@ -67,7 +67,10 @@ CASES: dict[str, tuple[dict[str, int], Callable[[str], Any]]] = {
     "keys": ({"max_keys": 50}, lambda name: KvPut(name.encode(), b"")),
     "leases": ({"max_leases": 50}, lambda name: GrantLease(60)),
     "limits": ({"max_limits": 50}, lambda name: SetLimit(name, slots=1)),
-    "lock_shares": ({"max_locks": 50}, lambda name: JoinLock(name, "h", permits=2)),
+    "lock_shares": (
+        {"max_locks": 50},
+        lambda name: JoinLock(name, "semaphore", holder="h", permits=2, ttl_ms=0, wait_ms=0),
+    ),
     "lock_waiters": ({"max_waiters": 50}, lambda name: AcquireLock("held", name, 0, 9_000)),
     "locks": ({"max_locks": 50}, lambda name: AcquireLock(name, "h", 0, 0)),
     "namespace_versions": ({}, pin),

@@ -165,6 +165,7 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         lease = 7 if node.node.server.state_machine.state.level >= 8 else 0
         if lease:
             await ask(admin, "Lease/LeaseGrant", ID=lease, TTL=3_600)
+            await ask(admin, "Lease/LeaseGrant", ID=8, TTL=3_600)  # without keys
         await ask(admin, "KV/Put", key=b"key", value=SECRET, lease=lease)
         post_token, campaign = 0, None
         if lease:
@@ -455,6 +456,11 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Lease/LeaseRevoke", {"ID": 7}),
         ("Lease/LeaseKeepAlive", {"ID": 7}),
         ("Lease/LeaseTimeToLive", {"ID": 7, "keys": True}),
+        ("KV/Put", {"key": b"mine", "lease": 8}),
+        ("KV/Txn", {"success": [{"request_put": {"key": b"mine", "lease": 8}}]}),
+        ("Lease/LeaseRevoke", {"ID": 8}),
+        ("Lease/LeaseKeepAlive", {"ID": 8}),
+        ("v3lockpb.Lock/Lock", {"name": b"mine", "lease": 8}),
         ("Lease/LeaseLeases", {}),
         ("v3lockpb.Lock/Lock", {"name": b"key", "lease": 7}),
         ("v3lockpb.Lock/Unlock", {"key": b"key"}),

@@ -255,7 +255,9 @@ class Versions:
         queues to a version's name, and so make peers of versions that have nothing in common."""
         types = {queue: version.types[queue] for queue in declarer.queues if queue in version.types}
         own, peers = Version(version.name, 0, types), self.peers(version)
-        return not types or any(one is not version and one.overlaps(own) for one in peers)
+        if not types or self.leader(version) is not None:  # an operator has decided
+            return True
+        return any(one is not version and one.overlaps(own) for one in peers)
 
     def note_definition(self, ctx: Context, version: Version, name: str, digest: str) -> None:
         """Record which definition of a workflow a version uses."""
