@@ -101,6 +101,7 @@ nav:
       - operations/security.md
       - operations/certificates.md
       - operations/access-control.md
+      - operations/isolation.md
       - operations/quotas.md
       - operations/backup.md
       - operations/performance.md

@@ -108,7 +108,7 @@ class Reserve:
         """Return whether the caller's share covers a further amount."""
         user, bound = self._user(), self._pool.bound
         free = bound + bound // 10 - self._used()
-        return bool(user) and 4 * (self.held[user] + amount - 1) < free
+        return bool(user) and 4 * self.held[user] + amount <= free
 
     def inserted(self, key: Any, record: Any) -> None:
         """Attribute a new record if the pool is full. Byte totals do not include it yet."""

@@ -69,7 +69,7 @@ CASES: dict[str, tuple[dict[str, int], Callable[[str], Any]]] = {
     "limits": ({"max_limits": 50}, lambda name: SetLimit(name, slots=1)),
     "lock_shares": (
         {"max_locks": 50},
-        lambda name: JoinLock(name, "semaphore", holder="h", permits=2, ttl_ms=0, wait_ms=0),
+        lambda name: JoinLock("semaphore", name, holder="h", limit=2, ttl_ms=0, wait_ms=0),
     ),
     "lock_waiters": ({"max_waiters": 50}, lambda name: AcquireLock("held", name, 0, 9_000)),
     "locks": ({"max_locks": 50}, lambda name: AcquireLock(name, "h", 0, 0)),

@@ -94,10 +94,11 @@ def _declare(
     if key not in declared.catalogs:
         if not command.types:
             return TypesDeclared(declared=False)
-        if refused := _make_room(ctx, tables, queue, size_of_types(command.types)):
+        size = size_of_types(command.types)
+        if refused := _make_room(ctx, tables, queue, size):
             return refused
         earlier = _earlier_tasks(tables, queue, command.types)
-        declared.catalogs.insert(key, Catalog(key, command.version, command.types))
+        declared.catalogs.insert(key, Catalog(key, command.version, command.types, size=size))
         declared.index(declared.catalogs[key])
     catalog = declared.catalogs.edit(key)
     catalog.workers += 1
