@@ -33,7 +33,7 @@ from agentnode.replay.outcomes import stored
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
-from coord.client import Client, CoordError, DeadlineError, Parent, TaskFailedError
+from coord.client import Client, CoordError, DeadlineError, NotFoundError, Parent, TaskFailedError
 
 R = TypeVar("R")
 
@@ -98,6 +98,10 @@ class ChildCall(Generic[R]):
                     self._result = await self._step("outcome", self._outcome)
                 except FAILURES as failure:
                     self._failure = failure
+                except NotFoundError:
+                    if not self._is_of_source(self.ids[0]):
+                        raise
+                    await self._start_again()
                 else:
                     self._signalled = False
 
@@ -118,6 +122,15 @@ class ChildCall(Generic[R]):
         cancelling.add_done_callback(_cancellations.discard)
 
     # ---- durable calls
+
+    async def _start_again(self) -> None:
+        """Replace a child of this fork's source that was purged before anyone read its result.
+        This waits until the result is needed, because the child's work is repeated."""
+        other = ChildCall(self._run, self.kind, self._on_loop)
+        other._submitting = self._submitting
+        await other.start(self._run.origin())
+        self.ids, self._token, self._calls = other.ids, other._token, other._calls
+        self._signalled = False
 
     def _drawing(self) -> Call:
         """Return the step that draws the child's token. If the journal has it under an alias, that

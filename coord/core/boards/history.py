@@ -6,7 +6,7 @@ full history never refuses a write: it records the gap, and forks that need it a
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final, NamedTuple
@@ -24,6 +24,7 @@ from coord.core.boards.store import (
     entry_size,
 )
 from coord.core.tasks.boards import BoardConflict
+from coord.core.tasks.records import serial_of
 
 HISTORY_LEVEL: Final = 9
 OUTSIDE: Final = ""  # a writer that is not part of the workflow; every fork keeps its writes
@@ -71,10 +72,13 @@ def writes_size(at: WritesId, writes: Writes) -> int:
 class BoardsWithHistory(BoardStore):
     """All boards, and the histories of those that belong to workflows."""
 
-    __slots__ = ("history", "purged", "summaries")
+    __slots__ = ("history", "kept_in", "node_of", "purged", "summaries")
 
-    def __init__(self, blobs: BlobStore, bytes_in: dict[str, int]) -> None:
+    def __init__(
+        self, blobs: BlobStore, bytes_in: dict[str, int], node_of: Callable[[int, int], str]
+    ) -> None:
         super().__init__(blobs, bytes_in)
+        self.node_of = node_of  # see `coord.core.boards.authors`
         self.history: Table[WritesId, Writes] = Table(
             "board_history", _writes_row, _writes_in, place=1142
         )
@@ -83,6 +87,12 @@ class BoardsWithHistory(BoardStore):
         )
         # ---- derived
         self.summaries: dict[int, Summary] = {}
+        self.kept_in: dict[str, int] = {}  # the weight of earlier values, by namespace
+
+    def weight_of(self, entry: Entry) -> int:
+        """Return the bytes that an earlier value keeps in use, including its blob."""
+        size = entry_size("", entry.value, entry.author)
+        return size + self._blobs.size_of_content(entry.content)
 
     def record(
         self, ctx: Context, scope: Scope, key: str, writer: str, is_update: bool, has_room: bool
@@ -100,7 +110,7 @@ class BoardsWithHistory(BoardStore):
         if newest is None and old is not None:
             newest = Writes(namespace, old.version, old.version, old.version)
         if newest is not None and old is not None and previous != writer:
-            size = entry_size(key, old.value, old.author) + self._blobs.size_of_content(old.content)
+            size = len(key) + self.weight_of(old)
             fits = has_room and summary.size + summary.blob_size + size <= MAX_BYTES
             kept = newest._replace(entry=old) if fits else newest._replace(is_lost=True)
             self._set(ctx, (workflow, key, previous), kept)
@@ -133,7 +143,11 @@ class BoardsWithHistory(BoardStore):
         summary.rows += change
         summary.size += size
         self._account(writes.namespace, size)
-        if writes.entry is not None and writes.entry.content:
+        if writes.entry is None:
+            return
+        if kept := self.kept_in.pop(writes.namespace, 0) + change * self.weight_of(writes.entry):
+            self.kept_in[writes.namespace] = kept
+        if writes.entry.content:
             summary.blob_size += change * self._blobs.size_of_content(writes.entry.content)
             self._blobs.borrow(writes.entry.content, change)
 
@@ -149,11 +163,20 @@ class BoardsWithHistory(BoardStore):
     # ---- forks
 
     def check_copy(
-        self, namespace: str, workflow: int, inherited: Container[str]
+        self, ctx: Context, workflow: int, inherited: Container[str]
     ) -> BoardConflict | None:
         """Return why the writes of these nodes cannot be separated from the others, or None."""
-        found = self._rewind(namespace, workflow, inherited)
-        return found if isinstance(found, BoardConflict) else None
+        if ctx.level < HISTORY_LEVEL:
+            return None
+        found = self._rewind(ctx.namespace, workflow, inherited)
+        if isinstance(found, BoardConflict):
+            return found
+        # Writes from before the history began cannot be undone, but their authors are known.
+        for task_id, key in {one.author.task_id: key for key, one in found.entries.items()}.items():
+            writer = self.node_of(workflow, serial_of(task_id))
+            if writer != OUTSIDE and writer not in inherited:
+                return BoardConflict("board_lost", key)
+        return None
 
     def copy(self, ctx: Context, original: int, workflow: int, inherited: Container[str]) -> None:
         """Give a fork its board and the history of that. `check_copy` has accepted it."""

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
+from coord.core.boards.authors import node_of
 from coord.core.boards.history import BoardsWithHistory, writes_size
 from coord.core.boards.store import (
     BOARD_BYTES,
@@ -35,7 +37,9 @@ class BoardTables:
         self.flows = flows
         self.journals: JournalTables = flows.journals
         self.tasks: TaskTables = flows.tasks
-        self.store = BoardsWithHistory(self.tasks.blobs, self.tasks.other_bytes)
+        self.store = BoardsWithHistory(
+            self.tasks.blobs, self.tasks.other_bytes, partial(node_of, flows)
+        )
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""

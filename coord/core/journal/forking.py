@@ -221,7 +221,8 @@ def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
             line_owner=0,
         )
     labels = dict(spec.labels)
-    if _SOURCE_LABEL in labels or len(labels) < ctx.limits.max_labels:
+    has_room = ctx.level >= _FORK_POINT_LEVEL or len(labels) < ctx.limits.max_labels
+    if has_room or _SOURCE_LABEL in labels:
         labels[_SOURCE_LABEL] = f"{command.task_id}:{command.after}"
     return replace(
         spec,

@@ -11,7 +11,7 @@ from typing import Final
 
 from coord.core.base.values import Value
 from coord.core.journal.state import Entry, EntryState
-from coord.core.tasks.family import TASK_SIGNAL, child_in_signal
+from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, child_in_signal
 from coord.core.tasks.mail import FAILED_REPLY, REPLY
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import CANCELLED
@@ -69,8 +69,8 @@ def open_calls(tasks: TaskTables, source: Task, entries: list[Entry], after: int
         found.children.update(child.ids)
         if started_at > after:
             found.added.append(replace(entries[started_at - 1]))
-        name = TASK_SIGNAL + child.ids[0]
-        if serial_of(child.ids[0]) and name not in signals:  # it ended after its parent
+        name = (TASK_SIGNAL if serial_of(child.ids[0]) else WORKFLOW_SIGNAL) + child.ids[0]
+        if name not in signals:  # it ended after its parent
             signal = Entry(name, int(EntryState.SIGNAL), b"", 0, 0, "", entry.wall_ms, name)
             found.added.append(signal)
     return found

@@ -54,7 +54,7 @@ class Boards(Protocol):
         ...
 
     def check_copy(
-        self, namespace: str, workflow: int, inherited: Container[str]
+        self, ctx: Context, workflow: int, inherited: Container[str]
     ) -> BoardConflict | None:
         """Return why a fork that inherits these nodes cannot get its board, or None."""
         ...

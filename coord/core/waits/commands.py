@@ -189,7 +189,8 @@ def _is_idle_restart(tables: JournalTables, task: Task, wait: Wait) -> bool:
     """Return whether a task has restarted only to find its mailbox empty."""
     if task.last_attempt is None or task.last_attempt.returned != RESTARTED:
         return False
-    return not tables.journals[task.serial].waits and any(map(mailbox_in, wait.names))
+    journal = tables.journals.get(task.serial)  # a plain release can give the same reason
+    return journal is not None and not journal.waits and any(map(mailbox_in, wait.names))
 
 
 def _has_timed_out(ctx: Context, task: Task, key: str) -> bool:

@@ -71,6 +71,16 @@ def branches() -> Node[Any]:
     return append.node("join").named("join").after(early, late)
 
 
+@agent.task()
+async def peek(ctx: Context) -> Any:
+    return await ctx.board.get("words")
+
+
+@agent.workflow()
+def pair() -> Node[Any]:
+    return peek.node().after(append.node("b", 1).named("b").after(append.node("a").named("a")))
+
+
 async def test_a_fork_at_every_node_gives_the_result(cluster: LocalCluster) -> None:
     async with cluster.work(agent):
         source = fork = await chain.start()
@@ -135,3 +145,24 @@ async def test_the_writes_of_loops_and_handlers_are_undone(cluster: LocalCluster
     for node in "loop", "last":
         assert await (await source.fork(node)).result() == 4
     assert await cluster.client.boards.of_workflow("w").get("total") == 100
+
+
+@pytest.mark.parametrize("seconds", [0.5, 5])
+async def test_a_write_from_before_the_upgrade_is_not_repeated(
+    monkeypatch: pytest.MonkeyPatch, seconds: float
+) -> None:
+    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 8)
+    async with LocalCluster() as cluster:
+        await cluster.client.cluster.raise_level(8)
+        cluster.work(agent)
+        source = await pair.start(id="w")
+        await cluster.advance(seconds)
+        cluster._replicator._highest_level = 9
+        await cluster.client.cluster.raise_level(9)
+        assert await source.result() == ["a", "b"]
+        assert await (await source.fork("peek")).result() == ["a", "b"]
+        with pytest.raises(FailedPreconditionError, match="no longer stored"):
+            await source.fork("a")
+        await cluster.client.boards.of_workflow("w").set("words", [])
+        assert await (await source.fork("a")).result() == ["a", "b"]
+        checked_state(cluster)

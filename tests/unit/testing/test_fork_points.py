@@ -250,3 +250,34 @@ async def test_a_copied_signal_does_not_approve_another_text(
         await cluster.advance(5)
         await fork.signal("ok", "bob")
     assert await fork.result(timeout_ms=60_000) == ("OLD by ann" if keep else "NEW by bob")
+
+
+@pytest.mark.parametrize("hours", [0, 30])
+@pytest.mark.parametrize("is_workflow", [False, True])
+async def test_a_fork_gets_a_result_that_its_source_never_read(
+    cluster: LocalCluster, is_workflow: bool, hours: int
+) -> None:
+    own, reads = Agent(), False
+
+    @own.task(queue="own", retry=Retry(1), retention_ms=7 * 86_400_000)
+    async def starter(ctx: Context) -> Any:
+        child = await (ctx.start(pipeline) if is_workflow else ctx.start(echo, "flow", 5))
+        return await child.result() if reads else None
+
+    runs.clear()
+    async with cluster.work(agent), cluster.work(own):
+        source = await starter.submit()
+        await cluster.advance(10)
+    await cluster.advance(hours=hours)
+    cluster.work(agent)
+    cluster.work(own)
+    await (await source.fork(after=2)).result()
+    await cluster.advance(10)
+    assert runs["flow"] == 1
+    reads = True
+    fork = await source.fork(after=2)
+    assert await fork.result(timeout_ms=60_000) == "flow"
+    assert runs["flow"] == (2 if hours else 1)
+    for again in await forks_of(cluster, fork, 2):
+        assert await again.result(timeout_ms=60_000) == "flow"
+    check_state(cluster)

@@ -18,6 +18,13 @@ from coord.core.base.request import Labels
 from coord.core.scheduling.lanes import Gate, Key
 from coord.core.scheduling.limits import budgets, limits
 from coord.core.scheduling.limits.breakers import Result, is_quiet_at_ms
+from coord.core.scheduling.limits.depths import (
+    DEPTH_LABEL,
+    DEPTHS_LEVEL,
+    at_depth,
+    deeper_keys,
+    top_key,
+)
 from coord.core.scheduling.limits.limits import (
     KeyName,
     Limit,
@@ -35,9 +42,6 @@ from coord.core.scheduling.state import KEY_TIMER, SchedulingEvent, SchedulingTa
 REKEYING: Final = "rekeying"
 """The obstacle of a limit whose tasks are being given other keys. Until all have theirs, nobody
 knows what is in use of a key."""
-
-DEPTH_LABEL: Final = "coord/depth/"
-"""Followed by the name of a limit: see `coord.core.tasks.lifecycle.inheriting`."""
 
 OVERRIDES_LEVEL: Final = 9
 
@@ -71,7 +75,7 @@ def key_of(tables: SchedulingTables, limit: Name, labels: Labels, serial: int) -
             key = value
         elif label == depth_label:
             depth = value
-    return (limit, by, f"{key} (depth {depth})" if depth else key)
+    return (limit, by, at_depth(key, depth) if depth else key)
 
 
 def gates_of(
@@ -143,9 +147,21 @@ def state_of(tables: SchedulingTables, name: KeyName, now_ms: int) -> tuple[Limi
     key, wanted = tables.limit_keys.get(name), _wanted_for(tables, name)
     if key is not None and key.version == wanted.version:
         return key.limit, key.in_use
-    limit = Limit(name[0]) if key is None else limit_with(name[0], parts_row(key.limit))
+    limit = _unused(tables, name) if key is None else limit_with(name[0], parts_row(key.limit))
     limits.adopt(limit, wanted, now_ms)
     return limit, 0 if key is None else key.in_use
+
+
+def _unused(tables: SchedulingTables, name: KeyName) -> Limit:
+    """Return the state of a key without a row."""
+    return Limit(name[0], paused_until_ms=_pause_above(tables, name))
+
+
+def _pause_above(tables: SchedulingTables, name: KeyName) -> int:
+    """Return the end of the pause that a deeper key inherits from its tenant's own, or 0."""
+    top = top_key(name)
+    key = None if top is None else tables.limit_keys.get(top)
+    return 0 if key is None else key.limit.paused_until_ms
 
 
 def _wanted(tables: SchedulingTables, name: Name) -> Limit:
@@ -217,10 +233,12 @@ def spend(ctx: Context, tables: SchedulingTables, name: KeyName, amount: int, dr
 
 
 def pause_key(ctx: Context, tables: SchedulingTables, name: KeyName, for_ms: int) -> None:
-    """Let nothing through for so long; 0: go on."""
-    _open(ctx, tables, name).limit.paused_until_ms = ctx.now_ms + for_ms if for_ms else 0
-    look(ctx, tables, name)
-    ctx.announce(SchedulingEvent.KEY_FREED, subject_of(name))
+    """Pause a key at all depths; 0 resumes it. An unused depth gets the pause with its row."""
+    for one in [name, *(deeper_keys(name) if ctx.level >= DEPTHS_LEVEL else ())]:
+        if one == name or one in tables.limit_keys or one in tables.keys:
+            _open(ctx, tables, one).limit.paused_until_ms = ctx.now_ms + for_ms if for_ms else 0
+            look(ctx, tables, one)
+        ctx.announce(SchedulingEvent.KEY_FREED, subject_of(one))
 
 
 def apply_override(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
@@ -256,7 +274,7 @@ def _open(ctx: Context, tables: SchedulingTables, name: KeyName) -> LimitKey:
         if key.version == wanted.version:
             return key
     else:
-        key = LimitKey(name, Limit(name[0]), wanted.version)
+        key = LimitKey(name, _unused(tables, name), wanted.version)
         tables.limit_keys.insert(name, key)
     ctx.wall_timers.disarm(KEY_TIMER, name)  # its budget may have other periods now
     limits.adopt(key.limit, wanted, ctx.now_ms)
@@ -366,8 +384,10 @@ def look_for(ctx: Context, tables: SchedulingTables, gates: tuple[Gate, ...]) ->
     for gate in gates:
         key = tables.limit_keys.get(gate.key.name)
         if key is None:
-            if _is_too_small(ctx, tables, gate.key):
-                refresh(ctx, tables, gate.key.name)
+            name = gate.key.name
+            if _is_too_small(ctx, tables, gate.key) or _pause_above(tables, name) > ctx.now_ms:
+                _open(ctx, tables, name)
+                look(ctx, tables, name)
         elif not gate.room and (key.seen_ms < ctx.now_ms or not gate.lanes):
             look(ctx, tables, key.name)
 

@@ -2,11 +2,14 @@
 
 An inherited label selects the same key of a limit, so a tenant pays for all its descendants. But a
 child must not wait for a slot that its own ancestor holds. Below such an ancestor, tasks use the
-tenant's key of the next *depth*. Tasks wait only for deeper ones, so no cycle can form."""
+tenant's key of the next *depth*. Tasks wait only for deeper ones, so no cycle can form.
+
+A task that sets the label itself competes with ancestors that did so too. It goes deeper only below
+a holder that inherited the label, which is marked in the value of the depth label."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from itertools import islice
 from typing import Final
@@ -14,7 +17,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Labels, labels_of
-from coord.core.scheduling.limits.keys import DEPTH_LABEL
+from coord.core.scheduling.limits.depths import DEPTH_LABEL, next_depth
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
@@ -29,7 +32,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import relabel
 
 MAX_INHERITED: Final = 64
-_DEPTHS: Final = "012345678"  # bounded, because a task may submit its own successor forever
+_INHERITED: Final = " inherited"
 _DEEPENED_AT_ONCE: Final = 100
 
 
@@ -60,13 +63,8 @@ def _labels_for_children(tables: TaskTables, task: Task) -> Labels:
     for name, _ in held_limits(task):
         limit = tables.scheduling.limits.get(name)
         if limit is not None and limit.slots is not None and labels.get(limit.by):
-            depths[DEPTH_LABEL + name[1]] = _next_depth(labels, name[1])
+            depths[DEPTH_LABEL + name[1]] = next_depth(labels.get(DEPTH_LABEL + name[1], ""))
     return inheritable(tables, task.queue[0], {**labels, **depths})
-
-
-def _next_depth(labels: Mapping[str, str], limit: str) -> str:
-    depth = max(0, _DEPTHS.find(labels.get(DEPTH_LABEL + limit, "0")))
-    return _DEPTHS[min(depth + 1, len(_DEPTHS) - 1)]
 
 
 def inheritable(tables: TaskTables, namespace: str, labels: Mapping[str, str]) -> Labels:
@@ -84,15 +82,22 @@ def _keyed_by(tables: TaskTables, namespace: str, limit: str) -> str:
     return "" if found is None else found.by
 
 
-def missing_labels(
-    tables: TaskTables, namespace: str, offered: Labels, own: Iterable[str]
+def inherited_labels(
+    tables: TaskTables, namespace: str, offered: Labels, own: Mapping[str, object]
 ) -> dict[str, str]:
-    """Return the offered labels that a run does not set. A depth goes with its limit's label."""
-    taken = set(own)
-    found = {name: value for name, value in offered if name not in taken}
-    for name in [name for name in found if name.startswith(DEPTH_LABEL)]:
-        if _keyed_by(tables, namespace, name[len(DEPTH_LABEL) :]) not in found:
-            del found[name]
+    """Return the offered labels that a run does not set, and its depths. These replace any that it
+    has copied from its parent."""
+    labels, found = dict(offered), {}
+    for name, value in offered:
+        if not name.startswith(DEPTH_LABEL):
+            if name not in own:
+                found[name] = value
+        elif (by := _keyed_by(tables, namespace, name[len(DEPTH_LABEL) :])) in labels:
+            follows = name in own or value.endswith(_INHERITED)
+            if by not in own or (follows and str(own[by]) == labels[by]):
+                found[name] = value
+            elif name in own:  # it belongs to another tenant
+                found[name] = "0"
     return found
 
 
@@ -100,8 +105,13 @@ def inherit(tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin) 
     """Return a spec with the labels and the tenant that it does not set."""
     if not origin.labels and not origin.tenant:
         return spec
-    labels = missing_labels(tables, namespace, origin.labels, spec.labels) | spec.labels
-    return replace(spec, labels=labels, needs=with_tenant(spec.needs, origin.tenant))
+    labels = inherited_labels(tables, namespace, origin.labels, spec.labels)
+    demands = None if spec.needs is None else spec.needs.demands
+    for name, _ in () if demands is None else demands.limits:
+        limit = tables.scheduling.limits.get((namespace, name))
+        if limit is not None and limit.slots is not None and limit.by in labels:
+            labels.setdefault(DEPTH_LABEL + name, "0" + _INHERITED)
+    return replace(spec, labels=spec.labels | labels, needs=with_tenant(spec.needs, origin.tenant))
 
 
 def with_tenant(needs: Needs | None, tenant: str) -> Needs | None:

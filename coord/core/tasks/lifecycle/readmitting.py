@@ -35,7 +35,8 @@ def check_readmission(tables: TaskTables, task: Task, level: int) -> Rejected | 
 
 def exclusive_run(tables: TaskTables, task: Task, level: int) -> ScheduledRun | None:
     """Return the scheduled run that a task is, if its schedule allows only one at a time."""
-    run = run_of_task(task) if level >= LIFECYCLE_LEVEL else None
+    is_child = task.serial in tables.family.links  # it may have copied its parent's labels
+    run = run_of_task(task) if level >= LIFECYCLE_LEVEL and not is_child else None
     return run if run is not None and tables.schedules.is_exclusive(run) else None
 
 

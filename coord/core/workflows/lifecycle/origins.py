@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.lifecycle.inheriting import inheritable, missing_labels
+from coord.core.tasks.lifecycle.inheriting import inheritable, inherited_labels
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.overlap import ScheduledRun, scheduled_run
 from coord.core.tasks.records import FlowPlace
@@ -36,7 +36,8 @@ def origin_of_nodes(
 def with_inherited(ctx: Context, tables: FlowTables, attributes: Facts, origin: Origin) -> Facts:
     """Return a new workflow's attributes, with the labels of its origin that it does not set."""
     own = dict(attributes)
-    missing = missing_labels(tables.tasks, ctx.namespace, origin.labels, [*own, WORKFLOW_LABEL])
+    taken = {WORKFLOW_LABEL: "", **own}
+    missing = inherited_labels(tables.tasks, ctx.namespace, origin.labels, taken)
     return tuple(sorted({**own, **missing}.items())) if missing else attributes
 
 

@@ -213,7 +213,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     inherited = _inherit(tables, source, graph, later)
     if isinstance(inherited, Rejected):
         return inherited
-    if conflict := tables.tasks.boards.check_copy(ctx.namespace, source.serial, inherited):
+    if conflict := tables.tasks.boards.check_copy(ctx, source.serial, inherited):
         return bad_fork(source, conflict.why, command.node, conflict.key)
     put_at_hand(ctx, command.values)
     keys = keys_for(ctx, tables, wanted, source.parts or source.input, 0)
