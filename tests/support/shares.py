@@ -23,6 +23,8 @@ BY_TEST = (
     "tests/property/test_sim_catches.py::*",
     "tests/property/test_sim_stock.py::*",
     "tests/unit/chaos/test_broken.py::*",
+    "tests/combination/test_coverage.py::*",
+    "tests/combination/test_planted_bugs.py::*",
     "tests/adapters/support_desk/test_load_test.py::test_a_planted_bug_fails_the_run",
     # More seeds and variants of one check
     "tests/property/test_core_model.py::*",

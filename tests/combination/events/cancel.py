@@ -1,0 +1,34 @@
+"""A user cancels a run."""
+
+import asyncio
+from functools import partial
+
+from tests.combination.parts import Event
+
+
+class Cancel(Event):
+    name = "cancel"
+
+    async def strike(self):
+        await self.trial.origin.cancel(self.run)
+        self.run.cancelled_at = self.trial.now()
+
+    async def took_effect(self):
+        return self.call.outcome == "interrupted"
+
+
+class Revive(Cancel):
+    """All unfinished runs are cancelled by mistake, and retried newest first."""
+
+    name = "revive"
+    impossible = {"node": "a cancelled workflow cannot be resumed"}
+
+    async def strike(self):
+        trial = self.trial
+        runs = [run for run in trial.runs if run.tasks and not run.tasks[run.root].finished]
+        for run in reversed(runs):
+            await trial.origin.cancel(run)
+        await asyncio.sleep(10)
+        for run in reversed(runs):
+            run.retried = True
+            await trial.insist(partial(self.client.tasks.retry, run.root))

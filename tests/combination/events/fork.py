@@ -1,0 +1,30 @@
+"""A finished run, whose children are purged, is forked with another order, and at every point."""
+
+from functools import partial
+
+from coord.client import BulkAction, TaskFilter
+from tests.combination.parts import Event
+from tests.combination.world import QUEUE, Order
+
+
+class Fork(Event):
+    name = "fork"
+
+    async def strike(self):
+        trial, origin, source = self.trial, self.trial.origin, self.run
+        await origin.wait(source)
+        await trial.observe()
+        children = TaskFilter(queue=QUEUE, type="assist")
+        await self.client.bulk.run(await self.client.bulk.count(BulkAction.DELETE, children))
+        points = await origin.fork_points(source)
+        forks = [(point, source.order) for point in points]
+        if origin.payload(other := Order(source.order.tenant, "pie")):
+            forks.insert(0, (points[1], other))
+        for point, order in forks:
+            root = await trial.insist(partial(origin.fork, source, point, order))
+            fork = trial.add_run(order, root=root, source=source)
+            trial.note(f"{fork} is a fork at {point}")
+            await origin.wait(fork)
+
+    async def took_effect(self):
+        return any(run.source and run.answer for run in self.trial.runs)

@@ -1,0 +1,19 @@
+"""A side effect that must not be repeated."""
+
+from tests.combination.parts import Feature
+
+
+class Effect(Feature):
+    name = "effect"
+
+    async def prepare(self):
+        self.payments = []
+
+    async def between_calls(self, ctx, program, answer):
+        async def pay() -> None:
+            self.payments.append(ctx.task_id)
+
+        await ctx.once(pay, key="pay")
+
+    async def took_effect(self):
+        return bool(self.payments)

@@ -1,0 +1,29 @@
+"""A concurrency key for each tenant."""
+
+from agentnode import Concurrency, key
+from tests.combination.parts import Feature
+
+
+class Key(Feature):
+    name = "key"
+    strategy = "queue"
+
+    @property
+    def options(self):
+        tenant, limit = key("order.tenant"), self.trial.origin.holders
+        return {"concurrency": Concurrency(tenant, limit=limit, strategy=self.strategy)}
+
+    async def took_effect(self):
+        return self.trial.had_contention() and all(t.spec.concurrency_key for t in self.trial.work)
+
+
+class Ordered(Key):
+    name = "ordered"
+    strategy = "ordered"
+    impossible = {"key": "a task has one strategy"}
+
+
+class Supersede(Key):
+    name = "supersede"
+    strategy = "cancel_oldest"
+    impossible = dict.fromkeys(("key", "ordered"), "a task has one strategy")

@@ -1,0 +1,20 @@
+"""Laws about rates and budgets."""
+
+from itertools import pairwise
+
+
+async def the_sum_of_charges_is_the_amount_spent(trial):
+    if budget := trial.features.get("budget"):
+        for tenant in "", *trial.tenants:
+            spent = (await trial.client.limits.get_key("budget", tenant)).spent
+            tasks = sum(len(run.tasks) for run in trial.runs if tenant in ("", run.order.tenant))
+            if not 0 <= spent - budget.charged[tenant] <= 2 * tasks:  # the estimates
+                yield f"{tenant!r} was charged {budget.charged[tenant]}, but spent {spent}"
+
+
+async def tasks_start_no_faster_than_their_rate(trial):
+    if rate := trial.features.get("rate"):
+        for calls in trial.calls_by(lambda call: call.order.tenant).values():
+            for earlier, later in pairwise(call for call in calls if call.stage == "first"):
+                if (gap_ms := later.began - earlier.began) < rate.period_ms - 1_000:
+                    yield f"{later.task_id} started {gap_ms} ms after {earlier.task_id}"

@@ -1,0 +1,59 @@
+"""Tasks that return to their queue."""
+
+from agentnode import Context, Result
+from tests.combination.parts import Origin
+from tests.combination.world import Answer, Order
+
+
+class Retried(Origin):
+    """Every task is cancelled before it starts, and then retried."""
+
+    name = "retried"
+    retries = 0
+
+    async def start(self, run):
+        task = await self.trial.program.work.options(delay_ms=1_000).submit(run.order)
+        run.root = task.task_id
+        await task.cancel()
+        self.retries += (await task.status()).name == "CANCELLED"
+        await self.client.tasks.retry(run.root)
+
+    async def took_effect(self):
+        return self.retries == len(self.trial.timetable)
+
+
+class Restarted(Origin):
+    name = "restarted"
+    restarts = 0
+
+    def declare(self, program):
+        @program.agent.task(labels=self.labels, **program.options)
+        async def work(ctx: Context, order: Order, restarted: bool = False) -> Result[Answer]:
+            if not restarted:
+                self.restarts += 1
+                ctx.restart(order, True)
+            return await program.serve(ctx, order)
+
+        program.work = work
+
+    def payload(self, order):
+        return self.trial.program.work.spec(order, True).payload
+
+    async def took_effect(self):
+        return self.restarts > 0
+
+
+class Resumed(Origin):
+    name = "resumed"
+    resumed = False
+
+    async def prepare(self):
+        self.leases = {}
+
+    async def between_calls(self, ctx, program, answer):
+        lease = self.leases.setdefault(ctx.task_id, ctx.fencing_token)
+        await ctx.sleep(30_000)
+        self.resumed |= ctx.fencing_token != lease
+
+    async def took_effect(self):
+        return self.resumed

@@ -1,0 +1,45 @@
+"""The application that a case generates: two model calls, with the features around them."""
+
+from agentnode import Agent, Context, Result, Retry, days
+from tests.combination.world import MAX_ATTEMPTS, QUEUE, Answer, Order
+
+
+class Program:
+    """One release of the application: "first", "second" or "canary"."""
+
+    def __init__(self, trial, release: str) -> None:
+        self.trial, self.release = trial, release
+        self.features = list(trial.features.values())
+        self.agent = Agent(queue=QUEUE, version=release if trial.has("versions") else "")
+        self.basics = {"retry": Retry(MAX_ATTEMPTS), "retention_ms": days(2)}
+        self.options = {**self.basics, "limits": {}}
+        for feature in self.features:
+            self.options |= feature.options
+            self.options["limits"] |= feature.limits
+        for part in *self.features, trial.origin:
+            part.declare(self)
+
+    def handler(self):
+        async def work(ctx: Context, order: Order) -> Result[Answer]:
+            return await self.serve(ctx, order)
+
+        return work
+
+    async def serve(self, ctx: Context, order: Order) -> Result[Answer]:
+        answer = Answer(order, [await self.ask(ctx, order, "first")])
+        for part in *self.features, self.trial.origin:
+            await part.between_calls(ctx, self, answer)
+        answer.drafts.append(await self.ask(ctx, order, "last"))
+        commit = {}
+        for feature in self.features:
+            commit |= feature.commit(ctx)
+        return Result(answer, **commit)
+
+    async def ask(self, ctx: Context, order: Order, stage: str, minutes: int = 2) -> str:
+        async def model(order: Order, stage: str) -> str:
+            call = self.trial.model.begin(ctx, order, stage, self.release)
+            for feature in self.features:
+                feature.in_call(ctx, call)
+            return await self.trial.model.respond(call, minutes)
+
+        return await ctx.step(model, order, stage)

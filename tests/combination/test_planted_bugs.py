@@ -1,0 +1,147 @@
+"""Every law catches a bug that is planted in the cluster or the SDK."""
+
+import pkgutil
+from dataclasses import replace
+
+import pytest
+
+from agentnode import days
+from coord.core.tasks.family import JobKind
+from tests.combination.catalog import LAWS
+from tests.combination.verdict import judge
+
+LIFECYCLE = "coord.core.tasks.lifecycle"
+FAMILY = "coord.core.tasks.family.Family"
+CONTEXT = "agentnode.AsyncTaskContext"
+
+
+def returns(value):
+    return lambda original, *args, **kwargs: value
+
+
+async def twice(original, *args, **kwargs):
+    await original(*args, **kwargs)
+    return await original(*args, **kwargs)
+
+
+async def unrecorded(original, ctx, function, *args, **kwargs):
+    return await function(*args)
+
+
+def created_with(spec=None, **needs):
+    def create(original, ctx, tables, queue, given, own, *rest):
+        changed = replace(given, **spec or {}), own and own._replace(**needs)
+        return original(ctx, tables, queue, *changed, *rest)
+
+    return f"{LIFECYCLE}.admitting.create_task", create
+
+
+def spares_children(original, family, kind, serial):
+    return None if kind is JobKind.CANCEL else original(family, kind, serial)
+
+
+async def leaks_a_child(original, ctx, function, *args):
+    await ctx.start(function.options(delay_ms=days(1)), *args)
+    return await original(ctx, function, *args)
+
+
+# For each law: a case, a function of the product, and its replacement, which gets the original.
+BUGS = {
+    "every_order_is_answered": (
+        "child+crash",
+        f"{FAMILY}.child_ended",
+        returns(None),
+    ),
+    "an_answer_matches_its_order": (
+        "submit+cache+crash",
+        "coord.core.tasks.cache.hits.digest_of_payload",
+        returns(b"t"),
+    ),
+    "no_value_crosses_to_another_run": (
+        "node+children+crash",
+        "agentnode.TaskBoard.of_workflow",
+        lambda original, board, workflow_id: original(board, "run-0"),
+    ),
+    "the_output_matches_the_result": (
+        "submit+output+crash",
+        f"{CONTEXT}.emit",
+        lambda original, *args: original(*args) or original(*args),
+    ),
+    "an_outsider_reads_nothing": (
+        "submit+access+crash",
+        "coord.core.auth.authorize._check_needs",
+        returns(None),
+    ),
+    "a_finished_step_does_not_run_again": ("submit+crash", f"{CONTEXT}.step", unrecorded),
+    "a_task_has_no_more_attempts_than_declared": (
+        "submit+retry",
+        *created_with({"max_attempts": 3}),
+    ),
+    "an_effect_happens_once": ("submit+effect+crash", f"{CONTEXT}.once", unrecorded),
+    "a_message_is_handled_once": ("submit+send+crash", f"{CONTEXT}.send", twice),
+    "a_result_commits_its_messages_once": (
+        "hedge+commit+purge",
+        *created_with({"idempotency_key": ""}),  # by which the copies are recognized
+    ),
+    "a_board_update_applies_once": ("submit+board+crash", "agentnode.TaskBoard.update", twice),
+    "a_key_has_no_more_holders_than_its_limit": (
+        "submit+key+crash",
+        *created_with(concurrency_limit=2),
+    ),
+    "runs_of_a_schedule_do_not_overlap": (
+        "schedule+retry",
+        f"{LIFECYCLE}.readmitting.exclusive_run",
+        returns(None),
+    ),
+    "an_ordered_key_finishes_in_order": (
+        "submit+ordered+crash",
+        *created_with(concurrency_strategy=0),
+    ),
+    "a_new_task_supersedes_the_oldest": (
+        "submit+supersede+crash",
+        f"{LIFECYCLE}.creation.cancel",
+        returns(None),
+    ),
+    "the_sum_of_charges_is_the_amount_spent": (
+        "child+budget+crash",
+        f"{LIFECYCLE}.inheriting.missing_labels",
+        returns({}),
+    ),
+    "tasks_start_no_faster_than_their_rate": ("submit+rate+crash", *created_with(demands=None)),
+    "cancelled_work_stops": ("child+cancel", f"{FAMILY}.visit_children", spares_children),
+    "a_finished_run_leaves_nothing_behind": (
+        "submit+children+crash",
+        f"{CONTEXT}.call",
+        leaks_a_child,
+    ),
+    "a_run_stays_on_its_version": (
+        "submit+children+versions+deploy",
+        f"{LIFECYCLE}.inheriting.version_in",
+        returns(""),
+    ),
+    "a_tenant_without_budget_starts_nothing": (
+        "child+allowance+crash",
+        f"{LIFECYCLE}.inheriting.missing_labels",
+        returns({}),
+    ),
+    "a_changed_priority_applies": (
+        "submit+key+priority+crash",
+        "coord.client.tasks.tasks.Tasks.set_priority",
+        lambda original, tasks, task_id, priority: original(tasks, task_id, -priority),
+    ),
+}
+
+
+def test_every_law_has_a_planted_bug():
+    assert BUGS.keys() == LAWS.keys()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("law", BUGS)
+async def test_a_law_catches_its_bug(law, monkeypatch):
+    case, target, bug = BUGS[law]
+    original = pkgutil.resolve_name(target)
+    monkeypatch.setattr(target, lambda *args, **kwargs: bug(original, *args, **kwargs))
+    monkeypatch.setattr("tests.combination.trial.check_state", lambda state: None)  # laws alone
+    verdict = await judge(case)
+    assert law in verdict.broken, verdict.report()
