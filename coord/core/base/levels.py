@@ -63,7 +63,14 @@ new level. The level never goes down.
               dead letters know their side effects, and failed requests accept a late reply;
               a submit can acknowledge deliveries; recorded fetches have their own journal limits;
               deleted definitions do not count toward their limit;
-              dead tasks and failed workflows are kept until a quota evicts them, or for 14 days
+              dead tasks and failed workflows are kept until a quota evicts them, or for 14 days;
+              labels and tenants are inherited; a hedge has one winner; key strategies precede the
+              cache; retries and forks obey overlap policies; an idle restart uses no rate;
+              declared task types; the declarations of the current version apply;
+              a schedule's new timing keeps its overdue times;
+              results that depend on their run are not cached;
+              forks rewind boards, continue open calls and replace the input of a restart;
+              budgets for single keys; changes of priority
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
