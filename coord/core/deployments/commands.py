@@ -32,6 +32,7 @@ from coord.core.workflows.state.tables import version_of
 WHOLE: Final = 100  # percent
 _MAX_MOVES: Final = 1_000
 _MOVE_US: Final = 5_000  # the first part of a move
+_DECLARATION_US: Final = 100
 _MANAGES_QUEUES: Final = (Need(Verb.MANAGE, Thing.QUEUE),)
 
 
@@ -88,11 +89,19 @@ def _set_deployment(
     return Done(revision)
 
 
+def _set_cost(state: State, namespace: str, command: SetDeployment) -> int:
+    """Any version of the application may become current."""
+    versions = state.task_tables.scheduling.versions
+    counts = [versions.declarations.count(one.name) for one in versions.of_namespace(namespace)]
+    return max(counts, default=0) * _DECLARATION_US
+
+
 SET: Final = CommandSpec(
     SetDeployment,
     _set_deployment,
     access=Access("coord.v1.Deployments/Set", _MANAGES_QUEUES, _version),
     validate=_validate_set,
+    cost=_set_cost,
 )
 
 

@@ -88,6 +88,20 @@ class Declarations:
             for name, one in self.of(version, kind).items():
                 self.appliers[kind](ctx, (version[0], name), one.row)
 
+    def apply_changes(self, ctx: Context, former: Name, version: Name, *, adds: bool) -> None:
+        """Apply what a version declares differently from the former one and, with `adds`, what
+        the former one does not declare. Everything else stays as an operator has left it."""
+        for kind in sorted(self.appliers):
+            before = self.of(former, kind)
+            for name, one in self.of(version, kind).items():
+                if before[name].row != one.row if name in before else adds:
+                    self.appliers[kind](ctx, (version[0], name), one.row)
+
+    def count(self, version: Name) -> int:
+        """Return the number of a version's declarations."""
+        low, high = _span(version, min(Declared))[0], _span(version, max(Declared))[1]
+        return self.rows.rank(high) - self.rows.rank(low)
+
     def purge(self, version: Name) -> None:
         """Remove the declarations of an evicted version."""
         for kind in Declared:

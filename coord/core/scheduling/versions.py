@@ -223,10 +223,16 @@ class Versions:
         newest = max(live, key=lambda one: one.create_revision, default=None)
         current = self.leader(version) or newest
         changed = [one for one in peers if one.is_current != (one is current)]
-        if current is not None and changed:
-            for one in changed:
-                self.known.edit(one.name).is_current = one is current
+        if current is None or not changed:
+            return
+        formers = [one for one in changed if one.is_current]
+        for one in changed:
+            self.known.edit(one.name).is_current = one is current
+        if current.share or len(formers) != 1:
             self.declarations.apply(ctx, current.name)
+        else:  # a mere restart of the newest version's workers leads here, twice
+            is_newer = current.create_revision > formers[0].create_revision
+            self.declarations.apply_changes(ctx, formers[0].name, current.name, adds=is_newer)
 
     def record(
         self, ctx: Context, declarer: AppVersion, kind: Declared, name: str, new: Declaration

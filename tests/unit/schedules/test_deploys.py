@@ -164,3 +164,19 @@ async def test_a_new_timing_keeps_overdue_times_and_a_backfill(cluster) -> None:
     cluster.work(agent)
     await cluster.advance(minutes=1)
     assert runs == ["01:00", "02:00", "03:00", "03:15", "03:45", "20:00", "21:00"]
+
+
+async def test_a_restart_during_a_drain_keeps_what_an_operator_has_changed(cluster) -> None:
+    client, old, new = cluster.client, release(1, "both", "removed"), release(2, "both")
+    for app in old, new:
+
+        @app.agent.task(rate=Rate(50))
+        async def call() -> None: ...
+
+        workers = await start(cluster, app)
+    await client.schedules.delete("removed")
+    await client.limits.set("default/call", rate=Rate(3))
+    await workers.stop()
+    await start(cluster, new)
+    rates = [(await client.limits.get(f"default/{one}")).rate.count for one in ("call", "report")]
+    assert (await active(cluster), rates) == ({"both": 2}, [3, 200])
