@@ -1,8 +1,9 @@
-"""Durations (whole milliseconds or a `timedelta`) and shares (thousandths or a fraction)."""
+"""Arguments that travel as numbers: durations, shares and choices."""
 
 from __future__ import annotations
 
 from datetime import timedelta
+from enum import IntEnum
 from typing import Any, Final, TypeAlias, overload
 
 from coord.task_options.table import OPTIONS
@@ -13,6 +14,7 @@ Share: TypeAlias = int | float
 _WORDS: Final = {one.name: one.words for one in OPTIONS if one.words and not one.annotation}
 _SHARES: Final = frozenset(one.name for one in OPTIONS if one.type == "share")
 _DURATIONS: Final = frozenset(one.name for one in OPTIONS if one.type == "duration")
+_CLIENT: Final = "coord.client."
 _PERMILLE: Final = 1_000
 _MILLISECOND: Final = timedelta(milliseconds=1)
 
@@ -52,3 +54,12 @@ def option_value(name: str, value: Any) -> Any:
     if name in _SHARES:
         return to_permille(value)
     return to_ms(value) if name in _DURATIONS else value
+
+
+def enum_number(name: str, value: int | None, kind: type[IntEnum], hint: str = "") -> Any:
+    """Return the number of an argument, or 0 for None. Raises TypeError for a member of another of
+    the client's enumerations, whose number would silently mean something else."""
+    given = type(value)
+    if isinstance(value, IntEnum) and given is not kind and given.__module__.startswith(_CLIENT):
+        raise TypeError(f"{name} takes {kind.__name__}, not {given.__name__}.{value.name}{hint}")
+    return int(value or 0)

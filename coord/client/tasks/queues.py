@@ -5,9 +5,9 @@ from __future__ import annotations
 import builtins
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
-from typing import Any
 
 from coord.client.context import ClientContext
+from coord.client.durations import enum_number
 from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.tasks.task_types import TaskType, list_types
 from coord.client.transport.channel import ClientMethod
@@ -145,12 +145,13 @@ class Queues:
         `placement` chooses among waiting workers. `placement_seed` seeds the `RANDOM` policy: the
         same seed assigns the same tasks to the same workers.
         """
+        hint = ": use order= or placement= for the other policies"
+        number = enum_number("policy", policy, RetentionPolicy, hint)
+        order_number = enum_number("order", order, OrderPolicy)
+        charge_number = enum_number("fairness_charge", fairness_charge, FairnessCharge)
+        placement_number = enum_number("placement", placement, PlacementPolicy)
 
         def build(header: common_pb2.RequestHeader) -> pb.SetQueueRequest:
-            number: Any = int(policy or 0)
-            order_number: Any = int(order or 0)
-            charge_number: Any = int(fairness_charge or 0)
-            placement_number: Any = int(placement or 0)
             return pb.SetQueueRequest(
                 header=header,
                 queue=queue,

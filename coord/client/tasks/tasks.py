@@ -13,6 +13,7 @@ from weakref import WeakSet, WeakValueDictionary
 
 from coord.client.blobs.large_values import has_pointers, still_there, whole_task, whole_tasks
 from coord.client.context import ClientContext
+from coord.client.durations import enum_number
 from coord.client.family_types import Parent
 from coord.client.journal_types import RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
@@ -41,7 +42,12 @@ from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work
 from coord.client.tasks.work_link import WorkTerms
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import CoordError, DeadlineError, UnimplementedError
+from coord.client.transport.errors import (
+    CoordError,
+    DeadlineError,
+    PermissionDeniedError,
+    UnimplementedError,
+)
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import (
@@ -290,7 +296,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         while True:
             request = pb.ListTasksRequest(
                 queue=queue,
-                states=[pb.TaskState.Name(int(s)) for s in states],
+                states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
                 limit=limit - len(found),
                 after_task_id=after,
                 omit_payload=omit_payload,
@@ -327,7 +333,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         even though the search continues. With `parked`, only parked tasks match."""
         request = pb.ListTasksRequest(
             queue=queue,
-            states=[pb.TaskState.Name(int(s)) for s in states],
+            states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
             limit=limit,
             after_task_id=before,
             omit_payload=True,
@@ -574,7 +580,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
 
             return _submitted(await self._core.writer.write(SUBMIT, build, deadline))
 
-        return Batcher(send)
+        return Batcher(send, of_one=(PermissionDeniedError,))
 
 
 async def _send(

@@ -7,11 +7,12 @@ import uuid
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from coord.client.blobs.large_values import resolved, whole_workflow
 from coord.client.blobs.transfer import Owner
 from coord.client.deployment_types import AppVersion, UpgradeResult
+from coord.client.durations import enum_number
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
 from coord.client.tasks.tracing import traced_start
@@ -221,7 +222,7 @@ class Workflows(Controls):
         if stale is not None:
             stale.begin()
         found: builtins.list[Workflow] = []
-        wanted: Any = int(state)
+        wanted = enum_number("state", state, WorkflowState)
         equal, ranges = search_messages(attributes)
         while True:
             request = pb.ListWorkflowsRequest(
