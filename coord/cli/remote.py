@@ -162,7 +162,7 @@ def remote(
 ) -> Callable[[Body[P]], Body[P]]:
     """Register an async function as a command. Its first parameter is the Remote. The others are
     its options and arguments, to which the common options are added, except those of the same
-    name."""
+    name. A parameter named `ctx` gets typer's context."""
 
     def register(body: Body[P]) -> Body[P]:
         own = list(inspect.signature(body, eval_str=True).parameters.values())[1:]
@@ -171,12 +171,15 @@ def remote(
 
         def command(ctx: typer.Context, **values: Any) -> None:
             common = Common(**{name: values.pop(name) for name in shared})
+            if "ctx" in taken:
+                values["ctx"] = ctx
             try:
                 asyncio.run(_run(body, common.over(ctx.obj or Common()), values))
             except KeyboardInterrupt:
                 raise typer.Exit(INTERRUPTED) from None
 
-        parameters = [_parameter("ctx", typer.Context, inspect.Parameter.empty), *own]
+        parameters = [_parameter("ctx", typer.Context, inspect.Parameter.empty)]
+        parameters += [one for one in own if one.name != "ctx"]
         parameters += [_parameter(name, option, None) for name, option in shared.items()]
         keyword_only = [p.replace(kind=inspect.Parameter.KEYWORD_ONLY) for p in parameters]
         vars(command)["__signature__"] = inspect.Signature(keyword_only)

@@ -61,20 +61,27 @@ Body = Callable[..., Awaitable[None]]
 
 
 def with_task_options(body: Body) -> Body:
-    """Add the options of a task to a command. Its body gets those that were used, as `options`."""
+    """Add the options of a task to a command. Its body gets those that were used, as `options`.
+    If it has a parameter `zeros`, that gets the names of those that were explicitly set to zero."""
     signature = inspect.signature(body, eval_str=True)
 
-    async def command(cli: Remote, **values: Any) -> None:
+    async def command(cli: Remote, ctx: typer.Context, **values: Any) -> None:
         given = {name: value for name in FLAGS if (value := values.pop(name))}
         for name, of_all in _REPEATED.items():
             if name in given:
                 given[name] = of_all(given[name])
+        if "zeros" in signature.parameters:
+            sources = {name: ctx.get_parameter_source(name) for name in FLAGS if name not in given}
+            values["zeros"] = [
+                name for name, one in sources.items() if one and one.name == "COMMANDLINE"
+            ]
         await body(cli, **values, options=cast("TaskOptions", given))
 
     parameters: list[inspect.Parameter] = []
     for parameter in signature.parameters.values():
         shown = [_parameter(name) for name in FLAGS]
-        parameters += shown if parameter.name == "options" else [parameter]
+        parameters += {"options": shown, "zeros": []}.get(parameter.name, [parameter])
+    parameters.insert(1, parameters[0].replace(name="ctx", annotation=typer.Context))
     vars(command)["__signature__"] = signature.replace(parameters=parameters)
     command.__doc__ = body.__doc__
     return command

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
@@ -12,7 +13,7 @@ from coord.cli.remote import Remote
 from coord.cli.tasks.bulk import submit_lines
 from coord.cli.tasks.jsonl import Defaults
 from coord.cli.tasks.options import with_task_options
-from coord.cli.tasks.task_types import warn_of_unknown_types
+from coord.cli.tasks.task_types import warn_of_ignored_zeros, warn_of_unknown_types
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_end, wait_for
 from coord.cli.values import payload_argument
 from coord.client import Client, SubmittedTask, TaskOptions, TaskSpec
@@ -97,6 +98,7 @@ async def submit(
     from_line: Annotated[
         int, whole("--from-line", low=1, help="With --jsonl: skip the lines before this one.")
     ] = 1,
+    zeros: Sequence[str] = (),
 ) -> None:
     """Submit a task and print its id, or its result with --wait. With --jsonl, submit many tasks.
 
@@ -105,6 +107,8 @@ async def submit(
 
     With --jsonl, the other options are defaults that each line can override."""
     waits = wait or wait_ms is not None
+    if zeros and queue and "payload_form" not in options:
+        await warn_of_ignored_zeros(cli, queue, options.get("type", ""), zeros)
     if jsonl:
         if gang is not None:
             raise CommandError("--gang cannot be combined with --jsonl", USAGE)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated, Final
 
@@ -13,10 +14,11 @@ from coord.cli.exits import CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Client, TaskType
+from coord.client import Client, CoordError, TaskType
 from coord.client.tasks.task_types import options_shown, type_warnings
 from coord.workflow.problems import did_you_mean
 
+_LOOKUP_MS: Final = 2_000
 _COLUMNS: Final = (
     "queue",
     "type",
@@ -71,6 +73,21 @@ async def warn_of_unknown_types(client: Client, submitted: Iterable[tuple[str, s
     """Print a warning for each pair of a queue and a type that looks mistyped."""
     for warning in await type_warnings(client.queues.task_types, submitted):
         note(f"warning: {warning}")
+
+
+async def warn_of_ignored_zeros(cli: Remote, queue: str, name: str, zeros: Sequence[str]) -> None:
+    """Print a warning if a declaration overrides options that were explicitly set to zero."""
+    types = []
+    with suppress(CoordError):  # the caller may lack the right to list types
+        async with cli.client() as client:
+            types = await client.queues.task_types(queue, timeout_ms=_LOOKUP_MS)
+    for one in types:
+        kept = [f"{key}={value}" for key, value in options_shown(one).items() if key in zeros]
+        if kept and one.current and name in (one.name, *one.aliases):
+            note(
+                f"warning: task type {name!r} declares {', '.join(kept)}, which a zero or default "
+                "value does not override; pass --payload-form to ignore all declared options"
+            )
 
 
 def _version(one: TaskType) -> str:

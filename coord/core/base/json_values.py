@@ -16,6 +16,7 @@ LARGE: Final = object()
 """In place of a value that contains pointers, and of everything within it."""
 
 MAX_DEPTH: Final = 100
+_DECODER: Final = json.JSONDecoder(parse_int=str)
 _MAX_INDEX_DIGITS: Final = 9
 _NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'[]{}"'))
 _DEPTH_CHANGE: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
@@ -28,9 +29,14 @@ def parse_json(data: bytes) -> Any:
     """Return the value in JSON text, or MISSING if it is invalid. Empty text is null."""
     try:
         text = (data or b"null").decode()
-        return MISSING if is_too_deep(data) else json.loads(text, parse_int=str)
+        return MISSING if is_too_deep(data) else _DECODER.decode(text)
     except ValueError:
         return MISSING
+
+
+def parse_cost_us(data: bytes) -> int:
+    """Estimate the time of `parse_json`. Small containers cost 20 times as much as long strings."""
+    return len(data) // 100 + data.count(b",") // 6 + (data.count(b"[") + data.count(b"{")) * 2 // 3
 
 
 def is_too_deep(data: bytes) -> bool:

@@ -35,7 +35,21 @@ class ReplyKind(NamedTuple):
     shared: bool = False
 
 
-COMMON: Final[Mapping[int, ReplyKind]] = {1: ReplyKind(Rejected), 2: ReplyKind(Done)}
+OUTDATED: Final = Rejected(
+    Reason.INVALID_ARGUMENT, "the state changed while the leader was preparing the request"
+)
+"""What the leader added to a request no longer fits the state. This reply is not kept, so the
+leader can log the request again under the same identity."""
+
+
+def _is_final(reply: Rejected) -> bool:
+    return reply != OUTDATED
+
+
+COMMON: Final[Mapping[int, ReplyKind]] = {
+    1: ReplyKind(Rejected, worth_keeping=_is_final),
+    2: ReplyKind(Done),
+}
 """The replies that every domain can give."""
 
 

@@ -137,7 +137,10 @@ async def test_a_key_is_read_from_an_uploaded_payload(cluster):
 async def test_an_unusable_key_rejects_the_whole_request(cluster):
     good = TaskSpec("q", b'["ann", 1]', type="transfer")
     keys = [[one, 1] for one in (True, 1.5, [], "a\n", "\ud800", "x" * 300)]
-    for payload in b"", b"\xff", b"[" * 500, {"cents": 1}, {"memo": PADDING}, *keys:
+    for payload in b"\xff", b"[" * 500, b'["ann", 1,]':
+        with pytest.raises(InvalidArgumentError, match="not valid JSON"):
+            await cluster.client.tasks.submit_many([good, replace(good, payload=payload)])
+    for payload in b"", {"cents": 1}, {"memo": PADDING}, *keys:
         with pytest.raises(
             InvalidArgumentError, match="concurrency_key from its argument 'account'"
         ):
@@ -231,3 +234,17 @@ async def test_the_nodes_of_a_workflow_file(cluster, text):
     assert await tenants(cluster, "greet") == ["ann", "bob", "cy", "di"]
     queue = await cluster.client.queues.get("q")
     assert (queue.dead, queue.retried_total) == (1, 0)
+
+
+@pytest.mark.parametrize("count", [1, 200], ids=["compressed", "inline"])
+async def test_complex_payloads_are_parsed_outside_the_node(cluster, monkeypatch, count):
+    def fail_to_parse(payload):
+        raise AssertionError("parsed on the event loop")
+
+    monkeypatch.setattr("coord.core.tasks.declared.arguments.parse_json", fail_to_parse)
+    await cluster.client.queues.pause("q")
+    rows, names = [[]] * (40_000 // count), [f"{at:03}" for at in range(count)]
+    specs = [TaskSpec("q", encoded({"owner": one, "rows": rows}), type="store") for one in names]
+    await cluster.client.tasks.submit_many(specs)
+    tasks = await cluster.client.tasks.list("q", limit=count)
+    assert [one.spec.fairness_key for one in tasks] == names

@@ -120,3 +120,16 @@ async def test_the_dashboard_finds_and_unblocks_a_tenant_among_many():
         assert "No blocked keys" in (await d.get("limit", name="usd", show="blocked")).text
         await d.press(await d.get("limit", name="usd", search="t7"), "Set budget", budget="")
         assert not (await limits.get_key("usd", "t7")).overridden
+
+
+async def test_spending_survives_changes_of_an_override_and_resets_each_period():
+    async with checked_cluster() as cluster:
+        submit, limits = await start(cluster), cluster.client.limits
+        await limits.set_key_budget("usd", "ann", 20)
+        ids = [await submit("ann", 10) for _ in range(4)]
+        assert sum(await done(cluster, *ids)) == 2
+        await limits.set_key_budget("usd", "ann", None)
+        await limits.set_key_budget("usd", "ann", 20)
+        assert sum(await done(cluster, *ids)) == 2
+        await cluster.advance(days=1, seconds=5)
+        assert (await cluster.client.queues.get("default")).completed_total == 4

@@ -190,3 +190,16 @@ async def test_the_dashboard_changes_one_task_or_all_that_match():
         asked = await d.press(await d.get("runs", type="a"), "Prioritize matching…", priority="0")
         await d.press(await d.get(asked["goto"]), "Prioritize 2 tasks")
         assert await priorities(client, ids) == [0, 0, -4]
+
+
+async def test_a_delayed_task_in_a_paused_queue_keeps_waiting():
+    async with checked_cluster() as cluster:
+        client = cluster.client
+        first, second = await submit(client, 2, delay_ms=5_000, priority=3)
+        assert await client.tasks.set_priority(first, 0) is TaskState.SCHEDULED
+        await client.queues.pause("q")
+        await cluster.advance(6)
+        await client.tasks.set_priority(second, 1)
+        assert await drain(client) == []
+        await client.queues.resume("q")
+        assert await drain(client) == [second, first]

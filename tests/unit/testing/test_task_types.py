@@ -1,5 +1,6 @@
 """Declarations of task types: deploys, permissions, warnings and listings."""
 
+import asyncio
 import json
 from functools import partial
 from typing import Annotated
@@ -12,6 +13,7 @@ from agentnode import Agent, Rate, key
 from coord.client import Client, PermissionDeniedError, TaskSpec
 from coord.client.tasks.task_types import declare_types
 from coord.pb.task_type_pb2 import DeclareTaskTypesRequest
+from coord.rpc.services.tasks.payloads import PayloadReader
 from coord.runtime.driver import Driver
 from coord.workflow.files import read_text
 from tests.support.dashboard import dashboard
@@ -166,6 +168,9 @@ async def test_a_deploy_changes_a_rate_but_a_restart_or_a_canary_does_not(cluste
     await cluster.client.deployments.set("1")
     await deploy(cluster, 1, "2", rate=Rate(4))
     assert (await limits.get("q/job")).rate.count == 3
+    for version, count in ("2", 4), ("1", 20):
+        await cluster.client.deployments.set(version)
+        assert (await limits.get("q/job")).rate.count == count
 
 
 async def test_a_removed_type_expires_but_another_application_stays(cluster, monkeypatch):
@@ -222,4 +227,39 @@ async def test_a_declaration_widens_no_rights():
                     await call
             with pytest.raises(PermissionDeniedError, match="queue"):
                 await declare("q", "own")
-            await ann.tasks.submit("q", b"", type="undeclared")
+            batch = [ann.tasks.submit("q", b"", type=one) for one in ("job", "undeclared")]
+            outcomes = await asyncio.gather(*batch, return_exceptions=True)
+            assert [isinstance(one, Exception) for one in outcomes] == [True, False]
+
+
+@pytest.mark.parametrize("deploys", [1, 3])
+async def test_a_large_submit_survives_deploys_while_it_is_read(cluster, monkeypatch, deploys):
+    complete, labels = PayloadReader.complete, [f"user{at}" for at in range(deploys + 1)]
+
+    async def redeploy():
+        agent = Agent(queue="q")
+
+        @agent.task(labels={labels.pop(): key("user")})
+        async def job(user: str, text: str) -> None: ...
+
+        cluster.work(agent)
+        await asyncio.sleep(0.5)
+
+    async def overtaken(*args):
+        await complete(*args)
+        if labels:
+            await redeploy()
+
+    await redeploy()
+    monkeypatch.setattr(PayloadReader, "complete", overtaken)
+    await cluster.client.tasks.submit("q", json.dumps(["ann", "x" * 20_000]).encode(), type="job")
+    assert [one.labels for one in await cluster.client.tasks.list("q")] == [{"user0": "ann"}]
+
+
+async def test_the_cli_warns_that_zero_does_not_turn_an_option_off(cluster, capsys):
+    await deploy(cluster, 5, cache_ms=1_000)
+    shell, submit = Shell(cluster.client.endpoints), "coord task submit -q q --type job"
+    await shell.run(f"{submit} --cache-ms 0 --weight 0")
+    assert "declares cache_ms=1000, which" in capsys.readouterr().err
+    await shell.run(f"{submit} --cache-ms 0 --payload-form none")
+    assert "warning" not in capsys.readouterr().err

@@ -135,7 +135,7 @@ def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     known = len(command.tasks) * each + options + looks + len(command.acks) * _ACK_US
     tables = state.task_tables
     if tables.declared.affected and tables.declared.affects(namespace, command.tasks):
-        known += declared_cost(tables, namespace, command.tasks)
+        known += declared_cost(tables, namespace, command.tasks, command.readings)
     return known + _keys_cost(state, namespace, command) if needs else known
 
 

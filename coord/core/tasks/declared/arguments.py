@@ -68,6 +68,15 @@ def read_all(bindings: Sequence[Any], payload: bytes) -> list[dict[str, str]]:
     return [read_payload(binding_in(one), parsed) for one in bindings]
 
 
+def read_each(parts: Sequence[Any], payloads: bytes) -> list[list[dict[str, str]]]:
+    """Do the same for concatenated payloads. `parts` has the bindings and the size of each."""
+    found, start = [], 0
+    for bindings, size in parts:
+        found.append(read_all(bindings, payloads[start : start + size]))
+        start += size
+    return found
+
+
 def _read(option: ArgumentOption, value: Any) -> str | None:
     for step in option.path:
         if isinstance(value, dict):

@@ -11,10 +11,11 @@ from coord.core.base.access import Thing, Verb
 from coord.core.base.bounds import invalid, validate_name
 from coord.core.base.context import Context
 from coord.core.base.digests import digest_of
-from coord.core.base.json_values import milliseconds_of
+from coord.core.base.json_values import MAX_DEPTH, MISSING, milliseconds_of, parse_cost_us
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, denied
-from coord.core.base.values import Value, size_of
+from coord.core.base.replies import OUTDATED
+from coord.core.base.values import Value
 from coord.core.scheduling.needs import Demands, Needs, check_needs, with_demands
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.computed import CONCURRENCY, DELAY, LABEL, with_values
@@ -33,7 +34,7 @@ from coord.pointers import is_pointer
 
 _MERGE_US: Final = 80
 _OPTION_US: Final = 10
-_JSON_BYTES_A_US: Final = 30
+_READING_US: Final = 30
 _options_of: Final = attrgetter(
     *[one.name for one in fields(TaskSpec) if one.name not in UNDECLARABLE]
 )
@@ -128,13 +129,19 @@ def _values(
     position: int,
     read: Mapping[tuple[int, int], dict[str, str]],
 ) -> dict[str, str] | Rejected:
+    found = read.get((position, digest_of(declared.binding))) if read else None
+    if found is not None:
+        return found
     if isinstance(spec.payload, bytes) and not is_pointer(spec.payload):
-        return read_payload(declared.binding, parse_payload(spec.payload))
-    found = read.get((position, digest_of(declared.binding)))
-    if found is None:
-        why = "was redeclared while its payload was being read: submit the task again"
-        return invalid("payload", f"task type {declared.name!a} {why}")
-    return found
+        parsed = parse_payload(spec.payload)
+        if parsed is MISSING:
+            why = f"is not valid JSON with at most {MAX_DEPTH} levels of nesting"
+            return invalid(
+                "payload",
+                f"task type {declared.name!a} takes options from its payload, which {why}",
+            )
+        return read_payload(declared.binding, parsed)
+    return OUTDATED
 
 
 def merged(
@@ -193,7 +200,7 @@ def _check_rights(ctx: Context, spec: TaskSpec) -> Rejected | None:
 
 def _unusable(declared: TaskType, one: ArgumentOption) -> Rejected:
     path = one.dotted
-    kind = "a duration" if one.option == DELAY else "an integer or a short string"
+    kind = "a duration" if one.option == DELAY else "an integer or a short, printable string"
     form = "that argument alone" if len(declared.binding.parameters) == 1 else "an object"
     return invalid(
         "payload",
@@ -241,14 +248,26 @@ def declared_limits(tables: TaskTables, namespace: str, spec: TaskSpec) -> list[
     return [name for one in found for name in one.limits]
 
 
-def declared_cost(tables: TaskTables, namespace: str, specs: list[TaskSpec]) -> int:
-    """Return the microseconds that declared options add to a submit."""
-    total = 0
-    for spec in specs:
-        one = (
-            None if spec.payload_form else tables.declared.find((namespace, spec.queue), spec.type)
-        )
-        if one is not None and one.has_options:
-            total += _MERGE_US + (len(one.binding.options) + len(one.options.labels)) * _OPTION_US
-            total += size_of(spec.payload) // _JSON_BYTES_A_US if one.binding.options else 0
+def declared_cost(
+    tables: TaskTables, namespace: str, specs: list[TaskSpec], readings: Sequence[PayloadReading]
+) -> int:
+    """Return the microseconds that declared options add to a submit, in the costliest version."""
+    total, read = len(readings) * _READING_US, {one.position for one in readings}
+    costs: dict[tuple[str, str], tuple[int, bool]] = {}
+    for position, spec in enumerate(specs):
+        if spec.payload_form:
+            continue
+        if (spec.queue, spec.type) not in costs:
+            found = tables.declared.candidates((namespace, spec.queue), spec.type)
+            keyed = [one for one in found if one.binding.options]
+            costs[spec.queue, spec.type] = max(map(_merge_cost, found), default=0), bool(keyed)
+        each, parses = costs[spec.queue, spec.type]
+        total += each
+        if parses and position not in read and isinstance(spec.payload, bytes):
+            total += parse_cost_us(spec.payload)
     return total
+
+
+def _merge_cost(one: TaskType) -> int:
+    options = len(one.binding.options) + len(one.options.labels) + len(one.limits)
+    return _MERGE_US + options * _OPTION_US if one.has_options else 0

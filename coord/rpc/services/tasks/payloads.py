@@ -1,21 +1,24 @@
-"""The leader's reading of declared options from compressed and uploaded payloads.
+"""The leader's reading of declared options from compressed, uploaded and complex payloads.
 
-The state machine cannot look inside these, so the leader logs the values with the request. The
-task's version is chosen later, so it reads them for every declaration that may apply."""
+The state machine cannot look inside the first two, and the third would stall every node. So the
+leader logs the values with the request. The task's version is chosen later, so it reads them for
+every declaration that may apply."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from coord.codec.row import MAX_PARTS
 from coord.codec.tasks.types import reading_in
 from coord.codec.values import plain_of
 from coord.core.base.digests import digest_of
+from coord.core.base.json_values import parse_cost_us
 from coord.core.base.request import RequestId
-from coord.core.base.values import Compressed
+from coord.core.base.values import Compressed, inline_only
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.declared.arguments import read_all
+from coord.core.tasks.declared.arguments import read_all, read_each
 from coord.core.tasks.declared.options import open_options
 from coord.core.tasks.declared.records import Binding
 from coord.core.tasks.spec import TaskSpec
@@ -29,6 +32,7 @@ from coord.runtime import errors
 from coord.workflow import sandbox
 
 _CPU_S: Final = 5.0
+_MAX_BLOCKING_US: Final = 25_000
 
 
 class PayloadReader:
@@ -39,38 +43,67 @@ class PayloadReader:
         self._sandboxed = Sandboxed(backend)
 
     async def complete(self, call: Call, command: SubmitTasks, identity: RequestId | None) -> None:
-        """Add the readings that a submit needs to its call and its command. Only an upload makes
-        this wait, so other submits keep their order."""
-        opaque = [
-            (index, spec.payload, bindings)
-            for index, spec in enumerate(command.tasks)
-            if not spec.payload_form
-            and (isinstance(spec.payload, Compressed) or is_pointer(spec.payload))
-            and (bindings := self._bindings(call, spec))
-        ]
-        if not opaque or self._backend.is_repeat(identity):
+        """Add the readings that a submit needs to its call and its command. Only uploads and
+        complex payloads make this wait, so other submits keep their order."""
+        if self._backend.is_repeat(identity):
+            return
+        wanted = self._wanted(call, command.tasks)
+        if not wanted:
             return
         self._backend.authorize(call, command)
-        if sum(len(one.options) for _, _, bindings in opaque for one in bindings) > 2 * MAX_PARTS:
+        count = sum(len(one.options) for bindings in wanted.values() for one in bindings)
+        if count > 2 * MAX_PARTS:
             why = "the tasks take too many options from their payloads: submit fewer at a time"
             raise errors.invalid(why, "tasks")
-        readings = []
-        for index, payload, bindings in opaque:
-            if isinstance(payload, Compressed):
-                found = read_all(bindings, plain_of(payload, payload.stored))
-            else:
-                await self._backend.newest()
-                read = partial(_read_upload, bindings)
-                found = await self._sandboxed.run_on_upload(call, payload, read)
-            readings += [
-                PayloadReading(index=index, binding=digest_of(binding), values=values)
-                for binding, values in zip(bindings, found, strict=True)
-            ]
+        found = await self._read(call, command.tasks, wanted)
+        readings = [
+            PayloadReading(index=index, binding=digest_of(binding), values=values)
+            for index, bindings in wanted.items()
+            for binding, values in zip(bindings, found[index], strict=True)
+        ]
         message = SubmitRequest.FromString(call.raw)
         del message.readings[:]
         message.readings.extend(readings)
         call.rewrite(message)
         command.readings = tuple(map(reading_in, readings))
+
+    def _wanted(self, call: Call, specs: list[TaskSpec]) -> dict[int, list[Binding]]:
+        """Return the bindings of the tasks that the leader must read, by position."""
+        wanted, cost_us = {}, 0
+        for index, spec in enumerate(specs):
+            if spec.payload_form:
+                continue
+            if isinstance(spec.payload, bytes) and not is_pointer(spec.payload):
+                cost_us += parse_cost_us(spec.payload)
+            else:
+                wanted[index] = self._bindings(call, spec)
+        if cost_us > _MAX_BLOCKING_US:
+            wanted = {
+                at: self._bindings(call, one)
+                for at, one in enumerate(specs)
+                if not one.payload_form
+            }
+        return {index: bindings for index, bindings in wanted.items() if bindings}
+
+    async def _read(
+        self, call: Call, specs: list[TaskSpec], wanted: dict[int, list[Binding]]
+    ) -> dict[int, list[dict[str, str]]]:
+        found, plain = {}, dict[int, bytes]()
+        for index, bindings in wanted.items():
+            payload = specs[index].payload
+            if isinstance(payload, Compressed):
+                plain[index] = plain_of(payload, payload.stored)
+            elif is_pointer(payload):
+                await self._backend.newest()
+                read = partial(_in_sandbox, read_all, bindings)
+                found[index] = await self._sandboxed.run_on_upload(call, payload, read)
+            else:
+                plain[index] = inline_only(payload)
+        if sum(map(parse_cost_us, plain.values())) <= _MAX_BLOCKING_US:
+            return found | {index: read_all(wanted[index], data) for index, data in plain.items()}
+        parts = [(wanted[index], len(data)) for index, data in plain.items()]
+        read = partial(_in_sandbox, read_each, parts, list(plain.values()))
+        return found | dict(zip(plain, await self._sandboxed.run(call, read), strict=True))
 
     def _bindings(self, call: Call, spec: TaskSpec) -> list[Binding]:
         declared = self._backend.state.task_tables.declared
@@ -78,10 +111,9 @@ class PayloadReader:
         return list(dict.fromkeys(one.binding for one in found if open_options(one, spec)))
 
 
-def _read_upload(bindings: list[Binding], pieces: list[bytes]) -> list[dict[str, str]]:
+def _in_sandbox(read: Callable[..., Any], how: object, pieces: list[bytes]) -> Any:
     try:
-        found: list[dict[str, str]] = sandbox.call(read_all, bindings, cpu_s=_CPU_S, data=pieces)
+        return sandbox.call(read, how, cpu_s=_CPU_S, data=pieces)
     except sandbox.OverLimitError:
         why = "the payload is too complex to read its declared keys: set them as options"
         raise errors.invalid(why, "payload") from None
-    return found

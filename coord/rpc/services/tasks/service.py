@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from operator import attrgetter
+from typing import Final
 
 from google.protobuf.message import Message
 
@@ -12,6 +13,7 @@ from coord.codec.workflows.inputs import input_shown
 from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
+from coord.core.base.replies import OUTDATED
 from coord.core.base.values import size_of
 from coord.core.explain import queues
 from coord.core.explain.relatives import relatives_of
@@ -37,6 +39,8 @@ from coord.rpc.services.tasks.waits import TaskWaits
 from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
 
+_SUBMIT_TRIES: Final = 2
+_RETRY_AFTER_MS: Final = 100
 _PATH = "/coord.v1.Tasks/"
 
 
@@ -87,11 +91,14 @@ class TaskService:
             )
         if most and backend.state.level < 1:
             raise errors.level_too_low("max_lost_leases", backend.state.level, 1)
-        declared = backend.state.task_tables.declared
-        if declared.affected and declared.affects(call.namespace, command.tasks):
-            await self._payloads.complete(call, command, request_id)
-        reply = accepted(await backend.submit(kind, call, command, request_id))
-        return backend.respond(call, kind, command, reply)
+        for _ in range(_SUBMIT_TRIES):
+            declared = backend.state.task_tables.declared
+            if declared.affected and declared.affects(call.namespace, command.tasks):
+                await self._payloads.complete(call, command, request_id)
+            reply = await backend.submit(kind, call, command, request_id)
+            if reply != OUTDATED:
+                return backend.respond(call, kind, command, accepted(reply))
+        raise errors.busy(_RETRY_AFTER_MS, "workers are redeclaring the task's type")
 
     async def heartbeat(self, call: Call) -> bytes:
         """Renew leases. Held back a little, so that many share one log entry."""
