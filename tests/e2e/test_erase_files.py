@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,7 +20,7 @@ from tests.support.pages import Shell
 from tests.support.people import files_with, selection, spread
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.long]
 
 
 @pytest.fixture
@@ -45,10 +44,12 @@ async def test_every_file_and_a_node_that_was_down(nodes: LocalCluster) -> None:
     worker = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "agentnode", "run", "tests.support.people"),
         *("--endpoints", shell.endpoints),
-        stderr=subprocess.DEVNULL,
     )
     async with Client(nodes.endpoints) as client:
         try:
+            while not await client.mailboxes.agents():
+                assert worker.returncode is None
+                await asyncio.sleep(0.05)
             for who in "annika", "bobby":
                 await spread(client, who)
                 his = await client.tasks.submit("same", shared, labels={"user": who})
@@ -77,7 +78,6 @@ async def test_every_file_and_a_node_that_was_down(nodes: LocalCluster) -> None:
         assert (await client.tasks.get(his.task_id)).spec.payload == shared
 
 
-@pytest.mark.long
 async def test_a_thousand_runs_and_killed_leaders(
     nodes: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
