@@ -159,6 +159,7 @@ async def test_a_leader_with_a_full_disk_hands_over_and_loses_nothing(
     await acknowledged_more(load, 5)
     await fill(disks[full])
     await until(lambda: cluster.leader() in others, "another node leads")
+    await blocked(cluster, full)  # it may hand over while its log still has reserved space
     await acknowledged_more(load, 40)
     assert write_block(cluster, full) == "DISK_FULL", "the disk was full all the time"
     disks[full].make_room()
