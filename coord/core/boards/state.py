@@ -145,10 +145,14 @@ def _check_entries(state: State, store: BoardsWithHistory) -> None:
         keys[serial] += 1
         sizes[serial] += size
         bytes_in[owners[serial][0]] += size
+    kept: Counter[str] = Counter()
     for at, writes in store.history.items():
+        if writes.entry is not None:
+            kept[writes.namespace] += store.weight_of(writes.entry)
         bytes_in[writes.namespace] += writes_size(at, writes)
         if writes.entry is not None and writes.entry.content:
             contents[writes.entry.content] += 1
+    invariant(store.kept_in == dict(kept), "weight of earlier values", store.kept_in)
     for namespace, size in bytes_in.items():
         usage = state.task_tables.other_bytes.get(namespace, 0)
         invariant(usage >= size, "entries count for their namespace", namespace)

@@ -42,6 +42,7 @@ class Link:
     hedged: bool  # it may be one of two copies, or descends from such a task
     kept: bool = True
     winner: int = 0  # this task or its other copy: see `coord.core.tasks.lifecycle.hedges`
+    inherited: tuple[str, ...] = ()  # the labels that a task has from its parent
 
 
 class JobKind(IntEnum):
@@ -123,11 +124,15 @@ def child_in_signal(name: str) -> str:
 
 def _encode_link(child: int, link: Link) -> Row:
     row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+    if link.inherited:
+        return (*row, link.winner, link.inherited)
     return (*row, link.winner) if link.winner else row
 
 
 def _decode_link(row: GivenRow) -> tuple[int, Link]:
-    return row[0], Link(*row[1:])
+    link = Link(*row[1:])
+    link.inherited = tuple(link.inherited)
+    return row[0], link
 
 
 def _encode_job(number: int, job: FamilyJob) -> Row:

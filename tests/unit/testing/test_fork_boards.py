@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agentnode import Agent, Context, Node, Result
-from coord.client import FailedPreconditionError
+from coord.client import Client, FailedPreconditionError
 from coord.core.boards import history
 from coord.core.boards.state import board_store
 from coord.testing import LocalCluster
@@ -120,6 +120,30 @@ async def test_a_full_history_refuses_forks_but_not_writes(
     with pytest.raises(FailedPreconditionError, match=text):
         await source.fork("join")
     assert not any(one.entry for one in board_store(checked_state(cluster)).history.values())
+
+
+async def test_the_history_leaves_the_quota_to_the_application(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own = Agent()
+
+    @own.task(queue="q")
+    async def revise(ctx: Context) -> None:
+        await ctx.board.set("draft", LARGE[:100_000])
+
+    def in_team(*args: Any, **options: Any) -> Client:
+        return Client(*args, **{**options, "namespace": "team"})
+
+    monkeypatch.setattr("coord.testing.workers.Client", in_team)
+    await cluster.client.cluster.set_namespace_quota("team", limit_bytes=1_100_000)
+    cluster.work(own, slots=1)
+    nodes = {f"n{number}": {"queue": "q", "type": "revise"} for number in range(13)}
+    async with in_team(cluster.client.endpoints) as team:
+        await team.workflows.start({"name": "drafts", "nodes": nodes})
+        await cluster.advance(5)
+        assert (await team.queues.get("q")).completed_total == 13
+        await team.boards.named("other").set("file", LARGE[:600_000])
+    assert 0 < board_store(checked_state(cluster)).kept_in["team"] <= 110_000
 
 
 async def test_the_writes_of_loops_and_handlers_are_undone(cluster: LocalCluster) -> None:

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from agentnode import Agent, Context, PermanentError, minutes
-from coord.client import Budget
 from coord.core.tasks.mail import RESTARTED
 from tests.support.deployments import check_state, checked_cluster
 
@@ -43,6 +42,40 @@ async def test_a_child_may_repeat_a_label_that_its_parent_inherited(cluster, roo
 
     cluster.work(agent)
     assert await (await root.submit()).result(timeout_ms=10_000) == "done"
+
+
+async def test_a_block_with_an_inherited_label_does_not_hold_up_a_child(cluster):
+    agent = Agent()
+
+    @agent.task()
+    async def descend(ctx: Context, depth: int) -> str:
+        if depth == 0:
+            return await ctx.call(descend, 1)
+        async with ctx.limit("slot"):
+            if depth == 2:
+                return "done"
+            return await (await descend.options(labels=ANN).submit(2)).result()
+
+    cluster.work(agent)
+    assert await (await descend.options(labels=ANN).submit(0)).result(timeout_ms=10_000) == "done"
+
+
+async def test_a_block_excludes_an_earlier_child_that_sets_the_label(cluster):
+    agent, events = Agent(), []
+
+    @agent.task(labels=ANN, delay_ms=100)
+    async def write(ctx: Context, who: str) -> None:
+        if who == "parent":
+            await write.submit("child")
+        async with ctx.limit("slot"):
+            events.append(who)
+            await asyncio.sleep(1)
+            events.append(who)
+
+    cluster.work(agent)
+    await write.submit("parent")
+    await cluster.advance(5)
+    assert events == ["parent", "parent", "child", "child"]
 
 
 async def test_successors_that_set_their_label_share_one_slot(cluster):
@@ -139,24 +172,6 @@ async def test_a_fork_names_its_source_however_many_labels_it_has(cluster):
     source = await tasks.submit("q", b"", labels={str(number): "x" for number in range(32)})
     fork = await tasks.get((await tasks.fork(source.task_id, after=0)).task_id)
     assert fork.spec.labels["forked_from"] == f"{source.task_id}:0"
-
-
-async def test_an_idle_restart_may_outlast_the_period_of_a_spent_reservation(cluster):
-    agent, handled = Agent(), []
-    await cluster.client.limits.set("tokens", budget=Budget(100, 5_000), by="mailbox")
-
-    @agent.mailbox("chat", limits={"tokens": 1})
-    async def chat(ctx: Context) -> None:
-        await ctx.step(lambda: ctx.charge("tokens", 1), key="prepare")
-        await asyncio.sleep(33)
-        handled.append(await ctx.receive())
-        ctx.restart()
-
-    cluster.work(agent)
-    for number in range(2):
-        await cluster.client.mailboxes.send("chat/1", number)
-        await cluster.advance(150)
-    assert handled == [0, 1]
 
 
 async def test_the_reason_of_a_release_is_not_taken_for_a_restart(cluster):

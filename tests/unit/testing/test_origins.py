@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 from agentnode import Agent, Context, PermanentError, hours
-from coord.client import CoordError
+from coord.client import CoordError, Parent, TaskSpec
 from coord.core.tasks.lifecycle import origins
 from coord.core.tasks.lifecycle.origins import Kind
 from coord.testing import LocalCluster
@@ -138,3 +138,47 @@ async def test_a_rule_applies_unless_the_table_exempts_the_origin(kind, rule):
 async def test_every_origin_starts_its_task_without_a_rival(kind):
     async with LocalCluster() as cluster:
         assert not await Trial(cluster, kind, origins.QUOTA, obstructed=False).rule_applies()
+
+
+@pytest.mark.parametrize("kind", Kind)
+async def test_a_start_by_name_gets_the_declared_options_unless_it_is_exempt(kind):
+    agent, priorities, spec = Agent(), [], TaskSpec("default", b"", type="probe")
+
+    @agent.task(priority=7)
+    async def probe(ctx: Context, is_first: bool = True) -> None:
+        if kind is Kind.RESTART and is_first:
+            ctx.restart(False)
+        priorities.append(ctx.priority)
+        if ctx.mailbox:
+            await ctx.receive()
+
+    async with LocalCluster() as cluster:
+        client, tasks = cluster.client, cluster.client.tasks
+        (earlier,) = await tasks.submit_many([spec])  # before the declaration
+        if kind is not Kind.RESTART:
+            await tasks.cancel(earlier.task_id)
+        cluster.work(agent)
+        await cluster.settle()
+        match kind:
+            case Kind.SUBMIT:
+                await tasks.submit_many([spec])
+            case Kind.CHILD | Kind.HEDGE:
+                await tasks.submit("parents", b"")
+                (held,) = await tasks.claim(["parents"])
+                parent = Parent(held.task_id, held.fencing_token, True, kind is Kind.HEDGE)
+                await tasks.submit_many([spec], parent=parent)
+            case Kind.NODE:
+                nodes = {"only": {"queue": "default", "type": "probe"}}
+                await client.workflows.start({"name": "flow", "nodes": nodes})
+            case Kind.SCHEDULE:
+                await client.schedules.put("yearly", cron="0 0 1 6 *", task=spec)
+                await client.schedules.trigger("yearly")
+            case Kind.AGENT:
+                await client.mailboxes.set_agent("box", spec)
+                await client.mailboxes.send("box", 1)
+            case Kind.FORK:
+                await tasks.fork(earlier.task_id, after=0)
+            case Kind.RETRY:
+                await tasks.retry(earlier.task_id)
+        await cluster.advance(seconds=1)
+    assert priorities == [0 if origins.DECLARED in origins.EXEMPTIONS[kind] else 7]

@@ -70,8 +70,7 @@ def refund_rates(tables: TaskTables, task: Task) -> None:
         at = (task.queue[0], name)
         key = key_for(scheduling, at, task)
         if key is not None:
-            keys = scheduling.limit_keys  # a reservation that is spent no longer keeps its row
-            rate = keys.edit(key).limit.rate if key in keys else None
+            rate = scheduling.limit_keys.edit(key).limit.rate  # the lease keeps the row
         else:
             rate = scheduling.limits.edit(at).rate if at in scheduling.limits else None
         if rate is not None:

@@ -20,7 +20,7 @@ from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.declared.options import with_declared
 from coord.core.tasks.declared.records import PayloadReading
 from coord.core.tasks.lifecycle.creation import create_task, queue_for_edit, replaced_by_each
-from coord.core.tasks.lifecycle.inheriting import inherit, with_tenant
+from coord.core.tasks.lifecycle.inheriting import inherit, note_inherited, with_tenant
 from coord.core.tasks.lifecycle.origins import (
     CACHE,
     DECLARED,
@@ -73,6 +73,7 @@ def admit(
         if isinstance(completed, Rejected):
             return completed
         specs = completed
+    stated = specs
     if origin is not None:
         specs = [_as_admitted(tables, ctx.namespace, spec, origin) for spec in specs]
     digests: Digests | Rejected = {}
@@ -98,6 +99,8 @@ def admit(
             needs = needs and own  # a gang has one version
         trace = (traces[len(submitted) % len(traces)] or inherited) if traces else inherited
         serial = create_task(ctx, tables, queue, spec, own, digest, replaced, origin, trace)
+        if origin is not None and origin.labels:
+            note_inherited(tables, serial, stated[len(submitted)], origin)
         submitted.append((task_id_of(serial), serial, False))
         if origin is not None and applies(OVERLAP, origin):
             _join_schedule(ctx, tables, serial)

@@ -33,6 +33,7 @@ from coord.core.tasks.transitions import relabel
 
 MAX_INHERITED: Final = 64
 _INHERITED: Final = " inherited"
+_INHERITED_TOP: Final = "0" + _INHERITED
 _DEEPENED_AT_ONCE: Final = 100
 
 
@@ -63,7 +64,8 @@ def _labels_for_children(tables: TaskTables, task: Task) -> Labels:
     for name, _ in held_limits(task):
         limit = tables.scheduling.limits.get(name)
         if limit is not None and limit.slots is not None and labels.get(limit.by):
-            depths[DEPTH_LABEL + name[1]] = next_depth(labels.get(DEPTH_LABEL + name[1], ""))
+            top = _INHERITED_TOP if _has_inherited(tables, task, limit.by) else ""
+            depths[DEPTH_LABEL + name[1]] = next_depth(labels.get(DEPTH_LABEL + name[1], top))
     return inheritable(tables, task.queue[0], {**labels, **depths})
 
 
@@ -106,12 +108,25 @@ def inherit(tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin) 
     if not origin.labels and not origin.tenant:
         return spec
     labels = inherited_labels(tables, namespace, origin.labels, spec.labels)
-    demands = None if spec.needs is None else spec.needs.demands
+    # A node has no link in which `note_inherited` could record this.
+    demands = None if spec.needs is None or origin.flow is None else spec.needs.demands
     for name, _ in () if demands is None else demands.limits:
         limit = tables.scheduling.limits.get((namespace, name))
         if limit is not None and limit.slots is not None and limit.by in labels:
-            labels.setdefault(DEPTH_LABEL + name, "0" + _INHERITED)
+            labels.setdefault(DEPTH_LABEL + name, _INHERITED_TOP)
     return replace(spec, labels=spec.labels | labels, needs=with_tenant(spec.needs, origin.tenant))
+
+
+def note_inherited(tables: TaskTables, serial: int, stated: TaskSpec, origin: Origin) -> None:
+    """Record which labels a new child has inherited. `stated` is its spec from before `inherit`."""
+    if serial in tables.family.links:
+        names = tuple([name for name, _ in origin.labels if name not in stated.labels])
+        tables.family.links.edit(serial).inherited = tables.share(names)
+
+
+def _has_inherited(tables: TaskTables, task: Task, label: str) -> bool:
+    link = tables.family.links.get(task.serial)
+    return link is not None and label in link.inherited
 
 
 def with_tenant(needs: Needs | None, tenant: str) -> Needs | None:
@@ -136,5 +151,6 @@ def deepen_children(ctx: Context, tables: TaskTables, parent: Task, limit: str) 
         if child is None or child.finished or child.lease is not None:
             continue
         labels = dict(child.labels)
-        if labels.get(by) == passed[by] and labels.get(name) != passed[name]:
+        follows = _has_inherited(tables, child, by) or passed[name].endswith(_INHERITED)
+        if follows and labels.get(by) == passed[by] and labels.get(name) != passed[name]:
             relabel(ctx, tables, tables.tasks.edit(serial), {**labels, name: passed[name]})
