@@ -3,7 +3,6 @@ and the limits that hold the rates of task functions and the budgets of workflow
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -12,6 +11,7 @@ from weakref import WeakKeyDictionary
 
 from agentnode.base.ports import BlobsApi, CoordError, DefinitionsApi, NamedLimitsApi
 from agentnode.base.spending import BUDGET
+from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.version import running_version
 from coord.client import Budget, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
@@ -131,8 +131,7 @@ async def _define_budget(client: Client, workflow: str, amount: int) -> None:
         await client.limits.set(name, budget=Budget(amount), by=f"workflow:{workflow}")
         return
     if found.budget is not None and found.budget.amount != amount:
-        # Unlike structlog, `logging` does not write to a submitting program's standard output.
-        logging.getLogger("agentnode").warning(
+        warn_once_per_process(
             f"workflow {workflow!r} declares a budget of {amount}, but its runs get"
             f" {found.budget.amount} from the existing limit. To apply the declared budget, run"
             f" `coord limit set {name} --budget {amount} --by workflow:{workflow}`"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import logging
 import math
 import threading
 from typing import Final
@@ -34,3 +36,9 @@ class TaskWarnings:
         if is_due:
             counted = {"suppressed": suppressed} if suppressed else {}
             structlog.get_logger("agentnode.task").warning(text, **held.log_fields, **counted)
+
+
+@functools.lru_cache(_MAX_SUBJECTS)
+def warn_once_per_process(text: str) -> None:
+    """Log through `logging`, because structlog would write to a submitter's standard output."""
+    logging.getLogger("agentnode").warning(text)

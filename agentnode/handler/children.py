@@ -10,6 +10,7 @@ import structlog
 from pydantic import BaseModel, RootModel
 
 from agentnode.base.prerequisites import NOTHING, Prerequisites
+from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.errors import PermanentError
 from agentnode.handler.draft import Draft, drawing
 from agentnode.handler.results import Item, Result
@@ -86,6 +87,15 @@ class Children:
         if self._place is None:
             given = replace(given, items=None, facts={}, signals={}, releases=())
         elif not self._speaks_for_node:
+            if (
+                given.items is not None
+                and self._place.HasField("index")
+                and not self._place.items_wanted
+            ):
+                warn_once_per_process(
+                    f"the items that map {self._place.node!r} returns are dropped, because no map"
+                    " flattens them. If a fork or an upgrade adds flatten(), run this map again"
+                )
             given = replace(
                 given, items=given.items if self._place.items_wanted else None, facts={}
             )

@@ -13,10 +13,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
-import structlog
-
 from agentnode.base.held import HeldTask
 from agentnode.base.quota import when_room
+from agentnode.errors import PermanentError, TaskRestarting
 from agentnode.handler.context import ContextServices
 from agentnode.replay.scope import current_step
 from coord.client import CoordError, Parent
@@ -24,8 +23,6 @@ from coord.client import CoordError, Parent
 CHILDREN_LEVEL: Final = 8
 _LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})
 _PARENT_REFUSED: Final = _LEASE_REFUSED | {"TASK_FINISHED", "TASK_NOT_FOUND", "LEVEL_TOO_LOW"}
-
-_warned_types: Final[set[str]] = set()  # an agent would otherwise warn in every turn
 
 _T = TypeVar("_T")
 _T_co = TypeVar("_T_co", covariant=True)
@@ -40,17 +37,14 @@ class _Attempt:
     held: HeldTask
     services: ContextServices
     ended: bool = False
+    has_unkeyed_submit: bool = False
 
     def warn_of_duplicates(self) -> None:
-        """Report a submission without a key, if an earlier run may have made it too."""
-        claim = self.held.claim
-        if claim.handover is None or claim.type in _warned_types or current_step() is not None:
-            return
-        _warned_types.add(claim.type)
-        structlog.get_logger("agentnode.task").warning(
-            "a restarted handler submits work without an idempotency key or workflow ID. If an"
-            " earlier run reached this line, the work runs twice: pass one, or use ctx.start",
-            **self.held.log_fields,
+        self.services.warnings.warn(
+            self.held,
+            "submit",
+            "an interrupted handler submits work without an idempotency key or workflow ID. If two"
+            " of its runs reach that line, the work runs twice: pass one, or use ctx.start",
         )
 
     async def has_lease(self) -> bool:
@@ -72,6 +66,10 @@ def as_parent(held: HeldTask, services: ContextServices) -> Iterator[None]:
     _current.set(attempt)
     try:
         yield
+    except BaseException as error:
+        if attempt.has_unkeyed_submit and not isinstance(error, TaskRestarting | PermanentError):
+            attempt.warn_of_duplicates()
+        raise
     finally:
         attempt.ended = True  # for the background tasks that it leaves behind
 
@@ -106,8 +104,10 @@ async def submit_as_child(submit: _Submit[_T], *, keyed: bool) -> _T:
     exception is a request with an idempotency key (`keyed`) after the lease was lost. The next
     holder submits that child, and must be the one that creates it."""
     attempt = _running()
-    if attempt is not None and not keyed:
-        attempt.warn_of_duplicates()
+    if attempt is not None and not keyed and current_step() is None:
+        attempt.has_unkeyed_submit = True
+        if attempt.held.claim.lost_leases:  # a worker that crashed could not warn
+            attempt.warn_of_duplicates()
     if attempt is None or attempt.held.claim.feature_level < CHILDREN_LEVEL:
         return await submit(parent=None)
     try:

@@ -90,6 +90,7 @@ class Handler:
     queue: str = ""  # the queue for its tasks, if it declares one
     process: bool = False  # it runs in a separate process
     aliases: tuple[str, ...] = ()  # additional task types that it handles
+    is_limited_by_name: bool = False  # by a rate or a numeric concurrency
     durable_output: bool = False
     source: str = ""  # identifies its source code, if a change to that may park its runs
     declaration: Callable[[], Declaration] | None = None  # returns its options and schemas
@@ -197,6 +198,7 @@ class Registry:
             raise TypeError(f"version must be a string such as '2', not {version!r}")
         self.version = version or ""
         self.schedules: dict[str, PutSchedule] = {}  # by name; see `Agent.schedule`
+        self._workflows: set[str] = set()  # the names of the agent's workflow functions
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
         self.mailboxes: dict[str, MailboxHandler] = {}

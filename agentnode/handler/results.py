@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, core_schema
 
+from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.values import ValueType
 from agentnode.handler.workflow_input import Given
 from coord.client import Delivery, LockGrant, NewMessage
@@ -95,6 +96,15 @@ class Results(Generic[T]):
         found._here = [*values]
         found._count = len(found._here)
         return found
+
+    @classmethod
+    def _of_json(cls, values: list[T]) -> Results[T]:
+        if any(one is None for one in values):
+            warn_once_per_process(
+                "Results[X | None] read a null in a JSON list as a result. Across a child workflow,"
+                " a failed item is null too: return a value other than None, and use Results[X]"
+            )
+        return cls._of(values)
 
     @classmethod
     def given(cls, many: Given, kind: ValueType) -> Results[T]:
@@ -175,7 +185,7 @@ class Results(Generic[T]):
         # JSON has null for both None and a missing result, so the annotation decides.
         is_optional = kind in (None, type(None)) or type(None) in typing.get_args(kind)
         is_union = typing.get_origin(kind) in (None, typing.Union, types.UnionType)
-        make = cls._of if is_optional and is_union else cls
+        make = cls._of_json if is_optional and is_union else cls
         of_list = core_schema.no_info_after_validator_function(make, values)
         return core_schema.json_or_python_schema(
             of_list,

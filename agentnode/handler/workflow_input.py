@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-import structlog
-
+from agentnode.base.held import HeldTask
 from agentnode.base.ports import ClaimedTask, FlowsApi
+from agentnode.base.services import ContextServices
 from agentnode.errors import PermanentError
 from coord.client import PayloadForm
 from coord.pb.workflow_pb2 import Argument, NodeInput
@@ -114,15 +114,15 @@ def payload_of(claim: ClaimedTask) -> bytes | Payload:
     return Payload(claim.payload, claim.payload_form) if claim.payload_form else claim.payload
 
 
-def parts_of(claim: ClaimedTask, flows: FlowsApi) -> list[Part]:
+def parts_of(held: HeldTask, services: ContextServices) -> list[Part]:
     """Return what a task works on; [] if that is its payload. Raises PermanentError if the input of
     the workflow does not fit."""
+    claim, flows = held.claim, services.flows
     place = claim.workflow
     if place is None or claim.payload_form == PayloadForm.NONE:
         return []
     for text in place.warnings:
-        log = structlog.get_logger("agentnode.task")
-        log.warning(text, task_id=claim.task_id, workflow_id=place.workflow_id)
+        services.warnings.warn(held, text, text)
     if not (place.arguments or place.inputs or place.items):
         return [Part("", claim.payload or None)] if place.is_value else []
     payload = json_list(place.items) if place.items else claim.payload

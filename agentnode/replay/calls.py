@@ -121,16 +121,6 @@ def has_changed_arguments(call: Call, scope: str) -> bool:
         return True
 
 
-def unkeyed_identity(call: Call) -> str:
-    """Return a hash of a call's function and arguments, or "" if they are not plain data."""
-    if call.function is None:
-        return ""
-    try:
-        return _identity(call.function, call.args, [call.kwargs], _all_fields)[1]
-    except Exception:  # a call with a key may take any object
-        return ""
-
-
 def effect_of(
     act: Callable[..., Any] | str | None,
     args: Sequence[Any],

@@ -29,7 +29,7 @@ def encode_outcome(value: object, returns: Any, name: str) -> bytes:
     if isinstance(value, bytes):
         return _BYTES + encode(value, repr(name))
     if returns is Any:
-        return encode(value, repr(name))
+        return encode(value, repr(name), _value_type(Any).write_json)
     return encode(value, repr(name), functools.partial(_write, returns))
 
 

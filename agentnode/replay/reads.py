@@ -9,6 +9,7 @@ import contextlib
 import re
 import threading
 from functools import partial
+from typing import Final
 
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Outcome, from_exception, give_up_locks
@@ -17,6 +18,11 @@ from agentnode.base.services import ContextServices
 from agentnode.errors import TaskCancelledError
 from agentnode.replay.history import CONTEXT_READ
 from agentnode.replay.journal import Journal
+
+SKIPPED_EFFECT: Final = (
+    "contributes to a cached result, and a cache hit skips it. If every task must perform it,"
+    " remove cache_ms or move the effect to an uncached caller"
+)
 
 
 class Reads:

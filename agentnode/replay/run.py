@@ -50,7 +50,7 @@ from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
-from agentnode.replay.reads import Reads
+from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.reused_keys import ReusedKeys
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
@@ -334,6 +334,8 @@ class Run:
             may_run = call.named and isinstance(found, Slot) and found.failure is None
             if may_run and (warning := self._reused_keys.check(call)):
                 self.warn_once("key", warning)
+            if call.kind is Kind.EFFECT and self.reads is not None:
+                self.warn_once("cached effect", f"{call} {SKIPPED_EFFECT}")
         self.order.activity()
         return found
 

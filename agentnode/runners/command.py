@@ -118,7 +118,7 @@ class ExecRunner:
             if self._dialogue:
                 await run.load()
                 run.watch(None)
-            if parts := parts_of(claim, services.flows):
+            if parts := parts_of(held, services):
                 claim = claim._replace(payload=await composed(parts))
         except Exception as error:
             return from_exception(error, ())

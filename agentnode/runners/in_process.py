@@ -45,6 +45,7 @@ from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_o
 from agentnode.replay.branches import HANDLER_THREAD
 from agentnode.replay.run import Run
 from agentnode.runners.fingerprint import fingerprint_of
+from agentnode.runners.leftovers import warn_of_leftovers
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
 
@@ -116,6 +117,7 @@ class RegistryRunner:
         handler = self.handler_of(held)
         if handler is None:
             return Unhandled(f"no handler for type {held.claim.type!r}")
+        warn_of_leftovers(self._registry, handler, held, services.warnings)
         run = _run_coroutine if handler.is_async else _run_in_thread
         outcome = await run(handler, held, services)
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL:
@@ -202,7 +204,7 @@ async def _input(handler: Handler, run: Run) -> Input:
     held, restart = run.held, run.history.restart
     if restart is not None:
         return Payload(restart.outcome, json.loads(restart.detail)["form"])
-    parts = parts_of(held.claim, run.services.flows)
+    parts = parts_of(held, run.services)
     return await handler.form.gathered(parts) if parts else payload_of(held.claim)
 
 

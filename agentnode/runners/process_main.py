@@ -26,6 +26,7 @@ from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
+from agentnode.base.task_warnings import TaskWarnings
 from agentnode.base.tracing import continued, start_export
 from agentnode.base.version import running_as
 from agentnode.errors import LoadError
@@ -211,6 +212,9 @@ def _client() -> Client:
     return Client()
 
 
+_warnings = TaskWarnings()  # shared by the tasks of this process
+
+
 async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadError) -> Outcome:
     if isinstance(registry, LoadError):
         return Failed(f"the handler's process could not load it: {registry}")
@@ -226,6 +230,7 @@ async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadErr
         loop=asyncio.get_running_loop(),
         draining=lambda: worker.draining,
         client=_client,
+        warnings=_warnings,
         lend_slot=Lender(asyncio.get_running_loop(), lambda _, on: worker.say({"lend": on})).lent,
     )
     with running_as(registry.app_version):

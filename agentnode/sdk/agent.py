@@ -314,6 +314,7 @@ class Agent:
             process=process,
             aliases=aliases,
             durable_output=durable_output,
+            is_limited_by_name="rate" in found or isinstance(options.get("concurrency"), int),
             declaration=partial(declaration_of, signature, found),
         )
         self.registry.add(handler)
@@ -348,6 +349,7 @@ class WorkflowDeclaration:
                 f"a workflow must be defined by a plain function (`def`), not by {function!r}"
             )
         name = self._name or function.__name__
+        self._registry._workflows.add(name)
         return WorkflowFunction(
             function, name, self._connections, self._options, self._budget, self._registry
         )

@@ -38,6 +38,7 @@ _NOT_OF_NODES: Final = frozenset(one.name for one in OPTIONS if not one.in_workf
 _IGNORED: Final = {
     "idempotency_key": "every run creates its own task, so start the workflow with an id instead",
     "not_before_unix_ms": "put a delay() before the node",
+    "retention_ms": "results are kept as long as the run, so pass it to the workflow's start()",
 }
 
 

@@ -46,7 +46,7 @@ async def serve_subscribers(client: Client, subscribers: Sequence[Subscriber]) -
     """Start tasks for the messages of these subscriptions until cancelled."""
     async with asyncio.TaskGroup() as group:
         for one in subscribers:
-            group.create_task(_Loop(client, one).run())
+            group.create_task(_Loop(client, one, subscribers).run())
 
 
 class _AmbiguousError(Exception):
@@ -54,7 +54,10 @@ class _AmbiguousError(Exception):
 
 
 class _Loop:
-    def __init__(self, client: Client, subscriber: Subscriber) -> None:
+    def __init__(
+        self, client: Client, subscriber: Subscriber, declared: Sequence[Subscriber]
+    ) -> None:
+        self._declared = {one.name for one in declared if one.topic == subscriber.topic}
         self._client = client
         self._subscriber = subscriber
         self._names = subscriber.topic, subscriber.name
@@ -114,7 +117,8 @@ class _Loop:
                         " a new name"
                     )
             is_added = not exists and found.messages and not self._subscriber.from_end
-            if is_added and (used := [one.name for one in found.subscriptions if one.acknowledged]):
+            others = [one for one in found.subscriptions if one.name not in self._declared]
+            if is_added and (used := [one.name for one in others if one.acknowledged]):
                 self._log.warning(
                     "a new subscription starts at the oldest retained message. If the function was"
                     " renamed, it handles old messages again: pass its old name as subscription=",

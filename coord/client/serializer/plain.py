@@ -68,6 +68,13 @@ def plain_json(value: object, depth: int = 0) -> bytes:
         raise FieldError(f"has no JSON form ({error}): use {remedy}") from error
 
 
+def has_secret(value: object, depth: int = 0) -> bool:
+    """Return whether a value is or contains a secret."""
+    if isinstance(value, SECRETS):
+        return True
+    return depth < _MAX_DEPTH and any(has_secret(one, depth + 1) for _, one in _parts(value))
+
+
 def _parts(value: Any) -> Iterable[tuple[object, object]]:
     if isinstance(value, Mapping):
         return value.items()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import json
+import logging
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
@@ -20,6 +21,7 @@ import pydantic_core
 from coord.client.serializer.plain import (
     SECRETS,
     FieldError,
+    has_secret,
     is_record,
     plain_json,
     to_json,
@@ -34,6 +36,7 @@ UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
 
 _SCALARS: Final = frozenset({str, int, bool, float, type(None)})
 _MASK: Final = "**********"
+_MASK_JSON: Final = json.dumps(_MASK).encode()
 _FIRST: Final = Mode()
 _AGAIN: Final = Mode(rewritten=True)
 
@@ -87,6 +90,12 @@ class ValueType:
 
     def write_json(self, value: object) -> bytes:
         """Do the same as `write`, but write bytes as JSON too."""
+        data = self._json_of(value)
+        if type(value) not in _SCALARS and _MASK_JSON in data and has_secret(value):
+            _warn_of_mask(type(value).__name__)
+        return data
+
+    def _json_of(self, value: object) -> bytes:
         annotation = self.annotation
         if annotation is Any or (type(value) is annotation and annotation in _SCALARS):
             return plain_json(value)
@@ -147,6 +156,14 @@ class ValueType:
             return _Compiled(annotation)
         # `A | B` equals `B | A`, but the order of the members matters to the reader.
         return _cached(annotation, "" if isinstance(annotation, type) else repr(annotation))
+
+
+@functools.lru_cache(64)
+def _warn_of_mask(kind: str) -> None:
+    logging.getLogger("coord").warning(
+        f"a secret in a value of type {kind} has no annotation, so it arrives as {_MASK}: annotate"
+        " the parameter, result or field with the secret's type"
+    )
 
 
 def write_by_class(value: object) -> bytes:

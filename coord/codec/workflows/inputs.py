@@ -17,7 +17,7 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
-from coord.core.workflows.data.lost_results import lost_inputs
+from coord.core.workflows.data.lost_results import input_warnings
 from coord.core.workflows.data.results import items_wanted
 from coord.core.workflows.queries.views import workflow_info
 from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
@@ -117,11 +117,7 @@ def part_of(
             f"the parent workflow passed the field {missing[0]!r}, which does not exist, so this"
             " task gets null in its place. Correct the field's name, or always include the field"
         )
-    if task.flow.unit == 0 and (lost := lost_inputs(tables, workflow, task.flow.node)):
-        message.warnings.append(
-            f"the results of node {lost[0]!r} were deleted with their queue, so this task reads"
-            " them as missing. To compute them again, fork the workflow at that node"
-        )
+    message.warnings.extend(input_warnings(tables, workflow, task.flow.node, task.flow.unit))
     message.workflow_input = whole
     return payload, work
 

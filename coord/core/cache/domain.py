@@ -24,8 +24,10 @@ from coord.core.base.timers import Timers
 from coord.core.cache.review import review
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
 from coord.core.state import State
+from coord.core.tasks.cache.clears import note_clear
 from coord.core.tasks.cache.entries import count_entry, remove_entry, remove_span, span_of
 from coord.core.tasks.cache.hits import digest_of_payload, offer
+from coord.core.tasks.cache.sharing import SHARING_LEVEL
 from coord.core.tasks.cache.state import (
     CACHE_LEVEL,
     ONE_TASK,
@@ -113,7 +115,10 @@ def _clear(ctx: Context, tables: CacheTables, command: ClearCache) -> Rejected |
     digest = b"" if command.payload is None else digest_of_payload(command.payload)
     span = span_of(name, command.type, digest)
     removed = remove_span(ctx, tables.tasks, span, _CLEARED_AT_ONCE)
-    if removed:
+    queue = tables.tasks.queues[name]
+    if ctx.level >= SHARING_LEVEL and (queue.unfinished or queue.dead or queue.cancelled):
+        note_clear(ctx, tables.tasks.queues.edit(name), command.type, digest)
+    elif removed:
         ctx.next_revision()
     return CacheCleared(removed, next(tables.cache.entries.keys_between(*span), None) is not None)
 

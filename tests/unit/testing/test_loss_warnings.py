@@ -2,12 +2,18 @@
 
 import asyncio
 import contextlib
+from typing import Any
 
 import anyio
 import pytest
+from pydantic import SecretStr
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Budget, Context, wait_for
+from agentnode import Agent, Budget, Context, Rate, Result, Results, wait_for
+from agentnode.base.task_warnings import warn_once_per_process
+from coord.client import WorkflowFailedError
+from coord.client.serializer import typed
+from coord.workflow.problems import DefinitionWarning
 from tests.support.deploys import Deploys
 
 both_ways = pytest.mark.parametrize("is_wrong", [True, False])
@@ -16,6 +22,12 @@ both_ways = pytest.mark.parametrize("is_wrong", [True, False])
 @pytest.fixture
 async def app(cluster):
     return Deploys(cluster)
+
+
+@pytest.fixture(autouse=True)
+def nothing_logged_yet():
+    warn_once_per_process.cache_clear()
+    typed._warn_of_mask.cache_clear()
 
 
 @pytest.fixture
@@ -76,11 +88,12 @@ async def test_a_submit_that_a_restart_repeats(cluster, warned, is_wrong):
     @agent.task()
     async def notify() -> None: ...
 
-    @agent.task(name=f"repeats-{is_wrong}")
+    @agent.task()
     async def parent(ctx: Context) -> None:
         await (notify if is_wrong else notify.options(idempotency_key="n")).submit()
         await ctx.sleep(1_000)
         await ctx.sleep(1_000)
+        await notify.submit()  # only the last run gets here
 
     cluster.work(agent)
     await (await parent.submit()).result()
@@ -164,3 +177,181 @@ async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, warned,
     cluster.work(agent)
     await (await order.start()).result()
     assert warned("which does not exist") == is_wrong
+
+
+@both_ways
+async def test_an_effect_in_a_cached_task_is_reported_once_for_many_tasks(cluster, is_wrong):
+    agent = Agent()
+
+    @agent.task(cache_ms=1_000 * is_wrong)
+    async def pay(ctx: Context, order: int) -> None:
+        await ctx.once("pay", lambda: asyncio.sleep(0))
+
+    cluster.work(agent)
+    with capture_logs() as logs:
+        for orders in range(5), [5]:
+            await pay.map(orders)
+            await cluster.advance(601 if is_wrong and 0 in orders else 1)
+    counts = [one.get("suppressed", 0) for one in logs if "cache hit skips" in one["event"]]
+    assert counts == ([0, 4] if is_wrong else [])
+
+
+@both_ways
+@pytest.mark.parametrize("is_workflow", [True, False])
+async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_workflow, is_wrong):
+    for is_declared in True, not is_wrong:
+        agent = Agent()
+
+        @agent.task()
+        async def sweep() -> None: ...
+
+        @agent.workflow()
+        def nightly():
+            return sweep.node()
+
+        if is_declared:
+            agent.schedule(every_ms=2_000)(nightly if is_workflow else sweep)
+        workers = cluster.work(agent)
+        await cluster.advance(5)
+        await workers.stop()
+    assert warned("coord schedule delete") == is_wrong
+
+
+@pytest.mark.parametrize("limit", [{}, {"concurrency": 2}, {"rate": Rate(5, 1_000)}])
+async def test_a_rename_that_splits_a_limit(cluster, warned, limit):
+    agent = Agent()
+
+    @agent.task(aliases=["greet"], **limit)
+    async def welcome() -> None: ...
+
+    await cluster.client.tasks.submit("default", type="greet")
+    cluster.work(agent)
+    await cluster.advance(2)
+    assert warned("twice the limit") == bool(limit)
+
+
+@pytest.mark.parametrize(
+    "reader", ["output", "map", "items", "compensation", "queued compensation"]
+)
+async def test_other_readers_of_a_deleted_result(cluster, warned, reader):
+    agent = Agent()
+
+    @agent.task(queue="old")
+    async def book() -> list[int]:
+        return [1, 2]
+
+    @agent.task()
+    async def use(value: Any = None) -> None: ...
+
+    @agent.workflow()
+    def trip():
+        booked, go = book.node(), wait_for("go", timeout=10_000)
+        if reader in ("map", "items"):
+            return use.map(booked if reader == "map" else booked.items).after(go)
+        return booked if reader == "output" else booked.compensate(use)
+
+    workers = cluster.work(agent)
+    run = await trip.start()
+    await cluster.advance(2)
+    if reader == "queued compensation":
+        await workers.stop()
+        await cluster.advance(15)
+    await cluster.client.queues.delete("old")
+    if reader == "compensation":
+        await cluster.advance(15)
+        node = (await run.info()).node("book")
+        assert node.state.name == "COMPENSATION_FAILED"
+    elif reader == "queued compensation":
+        cluster.work(agent)
+        await cluster.advance(2)
+        assert warned("its compensation gets an empty input")
+    else:
+        await run.signal("go")
+        with pytest.raises(WorkflowFailedError, match="deleted with its queue"):
+            await run.result()
+
+
+@both_ways
+async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
+    agent = Agent()
+
+    @agent.task()
+    async def check(value: Any = None) -> Result[int]:
+        return Result(1, facts={"errors": int(is_wrong)})
+
+    @agent.workflow()
+    def child():
+        first = check.node()
+        return check.node(first).when(first.facts["errors"] == 0)
+
+    @agent.workflow()
+    def parent():
+        return check.node(child.node())
+
+    cluster.work(agent)
+    await (await parent.start()).result()
+    assert warned("'child' has no result") == is_wrong
+
+
+@both_ways
+async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, is_wrong):
+    agent = Agent()
+
+    @agent.task()
+    async def read(page: int) -> Result[int | None]:
+        return Result(None, items=[page]) if is_wrong else Result(page)
+
+    @agent.task()
+    async def count(pages: Results[int | None]) -> None: ...
+
+    @agent.workflow()
+    def child(pages: Results[int | None]):
+        return count.node(pages)
+
+    @agent.workflow()
+    def parent():
+        return child.node(read.map([1, 2]))
+
+    cluster.work(agent)
+    await (await parent.start()).result()
+    assert caplog.text.count("no map flattens them") == is_wrong
+    assert caplog.text.count("a failed item is null too") == is_wrong
+
+
+@both_ways
+@pytest.mark.parametrize("where", ["argument", "arguments", "result", "step"])
+async def test_a_secret_without_an_annotation(cluster, caplog, where, is_wrong):
+    agent, secret, kind = Agent(), SecretStr("hunter2"), Any if is_wrong else SecretStr
+
+    @agent.task()
+    async def argument(token: kind) -> None: ...
+
+    @agent.task()
+    async def arguments(token: kind, user: str = "ann") -> None: ...
+
+    async def fetch() -> kind:
+        return secret
+
+    @agent.task()
+    async def step(ctx: Context) -> None:
+        await ctx.step(fetch)
+
+    tasks = {"argument": argument, "arguments": arguments, "step": step}
+    task = tasks.get(where) or agent.task()(fetch)
+    cluster.work(agent)
+    await (await task.submit(*[secret] * ("argument" in where))).result()
+    assert ("has no annotation" in caplog.text) == is_wrong
+
+
+async def test_the_retention_of_a_node(cluster):
+    agent = Agent()
+
+    @agent.task(retention_ms=60_000)
+    async def audit() -> None: ...
+
+    @agent.workflow()
+    def review():
+        return audit.node()
+
+    with pytest.warns(DefinitionWarning, match="retention_ms of 'audit' has no effect"):
+        await review.start()

@@ -326,3 +326,22 @@ async def test_the_tuning_benchmark(cluster) -> None:
     assert tuned["service_calls"] < plain["service_calls"] / 2
     assert tuned["service_errors"] < plain["service_errors"] / 4
     assert tuned["failed_tasks"] == 0
+
+
+@pytest.mark.parametrize("after_s", [0.5, 3], ids=["running", "suspended"])
+@pytest.mark.parametrize("clear", ["function", "same", "other", "same, then many"])
+async def test_a_task_that_started_before_a_clear_stores_nothing(cluster, app, clear, after_s):
+    question = "waits" if after_s > 1 else "a"
+    first, queued = await app.ask.map([question] * 2)
+    await cluster.advance(after_s)
+    if clear == "function":
+        await app.ask.clear_cache()
+    else:
+        await app.ask.invalidate("b" if clear == "other" else question)
+    for number in range(33 if "many" in clear else 0):
+        await app.ask.invalidate(str(number))
+    await gather(first, queued)
+    assert ("cleared" in (await first.info()).not_cached) == (clear != "other")
+    assert bool((await queued.info()).cached_from) == (clear == "other")
+    if question == "a":
+        assert await is_hit(app.ask, question)

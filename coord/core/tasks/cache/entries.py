@@ -14,6 +14,7 @@ from coord.core.base.names import Name
 from coord.core.blobs.store import DELETED
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.accounting import add_size
+from coord.core.tasks.cache.clears import predates_clear
 from coord.core.tasks.cache.sharing import (
     SHARING_LEVEL,
     Unshared,
@@ -47,6 +48,8 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
         cache.review(ctx, task)
         if task.unshared is None and commit is not None and not _can_repeat(commit):
             task.unshared = (str(Unshared.COMMIT), task.serial)
+        if task.unshared is None and predates_clear(queue, task):
+            task.unshared = (str(Unshared.CLEARED), task.serial)
         if task.unshared is not None:
             return
     if queue.deleting or (commit is not None and not _can_repeat(commit)):

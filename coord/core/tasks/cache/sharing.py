@@ -29,6 +29,7 @@ class Unshared(StrEnum):
     COMMIT = "commit"
     OWN_ID = "task_id"
     FULL = "full"
+    CLEARED = "cleared"
 
 
 _TEXTS: Final[dict[str, str]] = {
@@ -39,6 +40,7 @@ _TEXTS: Final[dict[str, str]] = {
     Unshared.CHILD: "started work without waiting for it through ctx.call or ctx.start",
     Unshared.COMMIT: "committed nodes, signals, lock releases, or items that cannot be cached",
     Unshared.OWN_ID: "returned its own task ID",
+    Unshared.CLEARED: "may have started before the cache was cleared",
     Unshared.FULL: "returned a result that does not fit into the cache's share of the quota",
 }
 

@@ -123,6 +123,7 @@ class Queue:
     placement: Placement = FIRST_COME  # from level 4 on
     cache_hits_total: int = 0  # see `coord.core.cache`
     cache_misses_total: int = 0
+    cache_clears: tuple[tuple[bytes, int], ...] = ()  # see `coord.core.tasks.cache.clears`
     # ---- derived
     plain: bool = True  # every task has its `rank_key`
     order_in_force: Order = PLAIN  # see there
@@ -185,9 +186,9 @@ def encode_queue(_: Name, q: Queue) -> Row:
     )
     # The first release reads exactly eight fields, and nothing else is set at its level.
     settings = (q.quota_tasks, q.quota_bytes, int(q.policy), q.forgotten_early_total, q.deleting)
-    if q.cache_hits_total or q.cache_misses_total:
+    if q.cache_hits_total or q.cache_misses_total or q.cache_clears:
         order = (order_row(q.order), q.fairness_charge, tuple(q.placement))
-        return (*row, *settings, *order, q.cache_hits_total, q.cache_misses_total)
+        return (*row, *settings, *order, q.cache_hits_total, q.cache_misses_total, *q.cache_clears)
     if q.placement != FIRST_COME:
         return (*row, *settings, order_row(q.order), q.fairness_charge, tuple(q.placement))
     if q.order != PLAIN or q.fairness_charge != BY_COUNT:
@@ -207,6 +208,7 @@ def decode_queue(row: GivenRow) -> tuple[Name, Queue]:
         queue.placement = Placement(*row[15])
     if len(row) > 16:
         queue.cache_hits_total, queue.cache_misses_total = row[16:18]
+        queue.cache_clears = tuple([(scope, revision) for scope, revision in row[18:]])
     return queue.name, queue
 
 

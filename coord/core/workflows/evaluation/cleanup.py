@@ -32,6 +32,7 @@ from coord.core.workflows.data.declared import (
     read_by_declaration,
 )
 from coord.core.workflows.data.inputs import result_to_undo
+from coord.core.workflows.data.lost_results import LOST_RESULTS_LEVEL, is_task_deleted
 from coord.core.workflows.data.reading import wait_for_values
 from coord.core.workflows.definitions.model import options_of
 from coord.core.workflows.errors import node_not_open, reason_of
@@ -146,6 +147,9 @@ def _make_next_task(
         if trace is Trace.NOTHING and node.before:  # a loop, whose latest task has done nothing
             trace = trace_of(tables, node.before)
         if trace is Trace.NOTHING and not is_given:
+            is_deleted = is_task_deleted(tables, workflow, place, node.undoing)
+            if is_deleted and ctx.level >= LOST_RESULTS_LEVEL:
+                _give_up(node, (int(Why.REFUSED), "the task to undo was deleted with its queue"))
             continue
         if trace is Trace.UNKNOWN:
             _give_up(node, (int(Why.UNKNOWN_EFFECT), task_id_of(serial)))

@@ -14,6 +14,7 @@ from coord.core.base.context import Context
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
+from coord.core.workflows.data.lost_results import LOST_RESULTS_LEVEL, is_lost
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     GATHERED,
@@ -75,8 +76,22 @@ def must_gather(
     gathered earlier, for example under another definition."""
     if over.lists or _has_items_elsewhere(ctx, tables, workflow, over.over):
         return True
+    if _was_deleted(ctx, tables, workflow, lists_of(over)[0]):
+        return True  # gathering reports it
     set_lists(ctx, tables, workflow, place, GATHERED, None)
     return False
+
+
+def _was_deleted(ctx: Context, tables: FlowTables, workflow: Workflow, source: MapList) -> bool:
+    """Committed items belong to the workflow, so they survive the deletion of a queue."""
+    if ctx.level < LOST_RESULTS_LEVEL or source.kind in (ListKind.VALUE, ListKind.INPUT):
+        return False
+    place = tables.graph(workflow).places[source.of]
+    if source.kind in (ListKind.ITEMS, ListKind.FLATTENED):
+        for owner in (place, source_of(tables, workflow, place)):
+            if (workflow.serial, owner) in tables.items:
+                return False
+    return is_lost(tables, workflow, place)
 
 
 def _has_items_elsewhere(ctx: Context, tables: FlowTables, workflow: Workflow, name: str) -> bool:
@@ -128,6 +143,8 @@ def _advanced(
     """Return the lists with the next one, or with the next part of one."""
     index, unit = divmod(known.at, _STRIDE)
     source = sources[index]
+    if _was_deleted(ctx, tables, workflow, source):
+        raise _UnusableError(Why.NOT_A_LIST, f"{_name_of(source)} (deleted with its queue)")
     items: Items | None
     if source.kind == ListKind.FLATTENED:
         more, next_unit = _flattened(ctx, tables, workflow, source, unit)

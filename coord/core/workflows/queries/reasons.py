@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
+from coord.core.workflows.data.lost_results import is_lost
 from coord.core.workflows.data.results import without_result
 from coord.core.workflows.definitions.graph import SUCCESS
 from coord.core.workflows.state.records import NodeState, Reason, Why, Workflow, WorkflowState
@@ -108,7 +109,13 @@ def node_reason(state: State, tables: FlowTables, workflow: Workflow, place: int
 
 def no_result_reason(state: State, tables: FlowTables, workflow: Workflow) -> str:
     """Return why a completed workflow has no result; empty for any other workflow."""
-    found = without_result(tables, workflow) if workflow.state is WorkflowState.COMPLETED else None
+    if workflow.state is not WorkflowState.COMPLETED:
+        return ""
+    graph = tables.graph(workflow)
+    if is_lost(tables, workflow, graph.output):
+        name = graph.nodes[graph.output].name
+        return f"the result of the output node {name} was deleted with its queue"
+    found = without_result(tables, workflow)
     if found is None:
         return ""
     owner, place = found
