@@ -44,7 +44,7 @@ class Forked(Origin):
             await super().start(sample)
 
     async def accompany(self):
-        if self.trial.has("purge"):  # the late orders need a source
+        if self.trial.has("purge", "deploy"):  # a fork needs its source, and keeps its version
             await self.trial.until(40)
             await self.warm_up()
 
