@@ -12,8 +12,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "action-without-csrf-check",
         "coord/web/dashboard/app.py",
-        "await login.read_trusted_form(visit)",
-        "await visit.read_form()",
+        "await login.read_trusted_form(visit, visit.settings.max_body_bytes)",
+        "await visit.read_form(visit.settings.max_body_bytes)",
         _LOGIN,
     ),
     mutant(
