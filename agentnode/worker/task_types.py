@@ -20,8 +20,10 @@ import structlog
 from agentnode.base.declarations import Declaration
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
+from agentnode.base.version import running_version
 from agentnode.handler.registry import Handler, Registry
-from coord.client import Client, InvalidArgumentError, NotFoundError, Rate
+from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
+from coord.client.deployments import declaring
 from coord.client.tasks.task_types import declare_types
 from coord.pb import task_type_pb2 as pb
 
@@ -98,7 +100,7 @@ class TypeDeclarer:
         short = pb.DeclareTaskTypesRequest(queue=whole.queue, fingerprint=whole.fingerprint)
         is_new = not (await declare_types(core, short)).declared
         for name, rate in catalog.rates.items():
-            await self._define_rate(whole, name, rate, is_new=is_new)
+            await self._define_rate(name, rate, is_new=is_new)
         if not is_new:
             return
         while True:
@@ -115,16 +117,18 @@ class TypeDeclarer:
                 examples=list(reply.earlier_task_ids),
             )
 
-    async def _define_rate(
-        self, whole: pb.DeclareTaskTypesRequest, name: str, rate: Rate, *, is_new: bool
-    ) -> None:
+    async def _define_rate(self, name: str, rate: Rate, *, is_new: bool) -> None:
         """Create a function's rate limit. Only a new build changes an existing one, so a restart
         keeps an operator's setting. The cluster applies a version's rate while it is current."""
         client = self._client
         try:
             with contextlib.suppress(NotFoundError):
                 is_same = is_same_rate((await client.limits.get(name)).rate, rate)
-                if is_same and not (is_new and whole.version):
+                if is_same:
+                    if is_new and (version := running_version.get()):
+                        # For a rollback. `limits_defined` skips a rate set before an upgrade.
+                        with declaring(version), contextlib.suppress(PermissionDeniedError):
+                            await client.limits.set(name, rate=rate)
                     return
                 if not is_new:
                     log.warning("limit keeps a rate that differs from the decorator's", limit=name)

@@ -38,6 +38,11 @@ def continue_from_now(ctx: Context, schedule: Schedule) -> None:
     schedule.earlier = ()
 
 
+def is_retired(ctx: Context, schedule: Schedule) -> bool:
+    """Return whether a deploy has paused a schedule, so that another deploy may resume it."""
+    return ctx.level >= DECLARATIONS_LEVEL and (schedule.pause or "").startswith(_UNDECLARED)
+
+
 def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = "") -> str:
     """Create a schedule or replace its settings. Return the outcome for `SchedulePut`."""
     found = tables.schedules.get(new.name)
@@ -46,7 +51,7 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
         tables.schedules.insert(new.name, new)
         end_change(ctx, tables, new)
         return "created"
-    was_retired = ctx.level >= DECLARATIONS_LEVEL and (found.pause or "").startswith(_UNDECLARED)
+    was_retired = is_retired(ctx, found)
     if _settings(found, ctx.level) == _settings(new, ctx.level) and not was_retired:
         return "unchanged"
     schedule = begin_change(tables, found)

@@ -25,7 +25,13 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec, Domain, Trim, always
-from coord.core.schedules.changes import begin_change, continue_from_now, end_change, store
+from coord.core.schedules.changes import (
+    begin_change,
+    continue_from_now,
+    end_change,
+    is_retired,
+    store,
+)
 from coord.core.schedules.errors import SENTENCES, backfill_is_open, run_is_open, schedule_not_found
 from coord.core.schedules.firing import FIRE
 from coord.core.schedules.records import (
@@ -318,7 +324,8 @@ def _pause(ctx: Context, tables: ScheduleTables, command: PauseSchedule) -> Reje
     if found is None:
         return schedule_not_found(command.name)
     schedule = begin_change(tables, found)
-    schedule.pause = command.reason or schedule.pause or ""
+    earlier = "" if is_retired(ctx, schedule) else schedule.pause
+    schedule.pause = command.reason or earlier or ""
     if schedule.backfill is not None:
         schedule.backfill = schedule.backfill._replace(held=True)
     return end_change(ctx, tables, schedule)
