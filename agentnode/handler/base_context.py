@@ -34,14 +34,12 @@ from agentnode.replay.scope import current_step
 from coord import clock
 from coord.client import Fence
 from coord.client.mailboxes.types import MAILBOX_LABEL
-from coord.client.schedules.types import DUE_LABEL, SCHEDULE_LABEL, due_time_in
+from coord.client.schedules.types import SCHEDULE_LABEL, due_time_in
 from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576
 
 _T = TypeVar("_T")
-
-_IDENTITY = frozenset({MAILBOX_LABEL, SCHEDULE_LABEL, DUE_LABEL, "forked_from"})
 
 
 class BaseContext:
@@ -82,10 +80,8 @@ class BaseContext:
 
     @cached_property
     def labels(self) -> Mapping[str, str]:
-        """The task's labels, including those that it has inherited. The labels behind `mailbox`,
-        `schedule` and `due_time`, and `forked_from`, identify only this run and are left out."""
-        labels = self._held.claim.labels
-        return self._read("labels", {one: labels[one] for one in labels if one not in _IDENTITY})
+        """The task's labels, including those that it has inherited."""
+        return self._read("labels", dict(self._held.claim.labels))
 
     @cached_property
     def attempt(self) -> int:

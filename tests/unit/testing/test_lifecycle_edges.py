@@ -127,7 +127,7 @@ async def test_the_pause_of_a_key_covers_its_depths(cluster, child, resumed):
     assert ran == ["bob", "ann"]
 
 
-async def test_passing_labels_on_does_not_make_a_child_the_agent(cluster):
+async def test_an_agent_sees_its_mailbox_label_and_its_child_does_not(cluster):
     agent = Agent()
 
     @agent.task()
@@ -137,10 +137,10 @@ async def test_passing_labels_on_does_not_make_a_child_the_agent(cluster):
     @agent.mailbox("chat", labels=ANN)
     async def chat(ctx: Context) -> None:
         message = await ctx.receive_message()
-        await ctx.reply(message, await ctx.call(helper.options(labels=ctx.labels)))
+        await ctx.reply(message, [ctx.labels["mailbox"], *await ctx.call(helper)])
 
     cluster.work(agent)
-    assert (await cluster.client.mailboxes.request("chat/1", "hi")).json() == ["", ANN]
+    assert (await cluster.client.mailboxes.request("chat/1", "hi")).json() == ["chat/1", "", ANN]
 
 
 async def test_a_child_with_the_labels_of_a_scheduled_run_can_be_retried(cluster):
