@@ -9,7 +9,6 @@ from random import Random
 import pytest
 
 from coord.core.base.limits import Limits
-from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.invariants import check_state
@@ -109,11 +108,3 @@ def test_claims_follow_overrides_and_priorities(seeds):
         for step in t.random.choices(steps + [t.override, t.submit, t.claim] * 2, k=80):
             step()
         t.restore()
-
-
-def test_the_overrides_of_a_limit_are_bounded():
-    machine = new_machine(Limits(max_budget_overrides=1))
-    changes = [("a", 1), ("b", 1), ("a", 2), ("a", None), ("b", 1)]
-    commands = [SetLimit("l", budget=5, by="user"), *[SetKeyBudget("l", *one) for one in changes]]
-    replies = machine.apply(Batch(1_000, 1_000, [Request(one, None) for one in commands])).replies
-    assert [at for at, one in enumerate(replies[1:]) if isinstance(one, Rejected)] == [1]

@@ -34,6 +34,7 @@ from coord.core.schedules.commands import PutSchedule
 from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.limits import ReturnLimit, TakeLimit
@@ -50,6 +51,7 @@ from tests.support.identity_limits import IDENTITY_STATES
 from tests.support.sized_requests import CLAIM, LOCK, REFUSALS, SMALL, SPEC, Ask, txn
 from tests.support.sized_requests import REQUESTS as OTHER_REQUESTS
 from tests.support.topic_limits import TOPIC_REQUESTS, TOPIC_STATES
+from tests.support.type_catalogs import CATALOG_LIMITS
 from tests.support.workflow_limits import WORKFLOW_REQUESTS, WORKFLOW_STATES
 
 REQUESTS = {**OTHER_REQUESTS, **TOPIC_REQUESTS, **WORKFLOW_REQUESTS}
@@ -321,6 +323,13 @@ def leases() -> None:
     assert [is_full(reply) for reply in replies] == [False] * SMALL + [True]
 
 
+def budget_overrides() -> None:
+    changes = [*[(n, 1) for n in range(SMALL + 1)], (0, 2), (0, None), (SMALL, 1)]
+    commands = [SetKeyBudget("l", f"k{key}", amount) for key, amount in changes]
+    replies = World("max_budget_overrides").do(SetLimit("l", budget=5, by="user"), *commands)
+    assert [at for at, one in enumerate(replies[1:]) if isinstance(one, Rejected)] == [SMALL]
+
+
 def reply_bytes() -> None:
     """As soon as so much is kept, there is no room for another reply."""
     world = World("max_reply_bytes_per_session")
@@ -519,6 +528,8 @@ STATES: dict[str, Callable[[], None]] = {
     "max_waiters": waits,
     "max_keys": keys,
     "max_leases": leases,
+    "max_budget_overrides": budget_overrides,
+    **CATALOG_LIMITS,
     "max_reply_bytes_per_session": reply_bytes,
     "min_referenced_bytes": referenced_bytes,
     "max_board_keys": board_keys,

@@ -8,13 +8,11 @@ import pytest
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
-from coord.core.base.request import RequestId
-from coord.core.batch import Batch, Request
+from coord.core.batch import Batch
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
-from coord.core.sessions.commands import CloseSession, OpenSession
+from coord.core.sessions.commands import CloseSession
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.declared.records import (
     NO_OPTIONS,
     ArgumentOption,
@@ -25,21 +23,7 @@ from coord.core.tasks.declared.records import (
 )
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
-
-
-def do(machine, command, session=0):
-    request = Request(command, RequestId(session, 0, 0) if session else None)
-    return machine.apply(Batch(machine.now_ms, 0, [request])).replies[0]
-
-
-def join(machine, command):
-    session = do(machine, OpenSession(10_000, b"%016d" % machine.revision)).session_id
-    return session, do(machine, command, session)
-
-
-def build(number, queue="q", name="t"):
-    one = TaskType(name, TaskSpec("", b"", priority=number))
-    return DeclareTaskTypes(queue, "", str(number), (one,))
+from tests.support.type_catalogs import build, do, join
 
 
 def test_a_thousand_workers_share_one_catalog_and_send_only_its_fingerprint():

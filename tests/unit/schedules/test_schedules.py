@@ -23,7 +23,7 @@ from coord.client import (
 )
 from coord.client.schedules import types
 from coord.core.invariants import check_state
-from coord.core.schedules import records
+from coord.core.tasks import labels
 from coord.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster
 from coord.testing.cluster import START
@@ -54,7 +54,7 @@ def nightly(seen: list, cron: str = "30 2 * * *", text: str = "v1") -> Agent:
 
 
 def test_clients_know_the_labels_of_the_core():
-    assert (types.SCHEDULE_LABEL, types.DUE_LABEL) == (records.SCHEDULE_LABEL, records.DUE_LABEL)
+    assert (types.SCHEDULE_LABEL, types.DUE_LABEL) == (labels.SCHEDULE_LABEL, labels.DUE_LABEL)
 
 
 async def test_many_workers_declare_one_schedule_which_fires_once_a_night():
