@@ -70,7 +70,12 @@ new level. The level never goes down.
               a schedule's new timing keeps its overdue times;
               results that depend on their run are not cached;
               forks rewind boards, continue open calls and replace the input of a restart;
-              budgets for single keys; changes of priority
+              budgets for single keys; changes of priority;
+              a cache clear covers started tasks; deleted results fail maps and compensations;
+              leases, agents and definitions record their user; full tables have reserves;
+              only the cluster sets a request's header; a schedule needs the right to cancel;
+              named blobs need a role in their namespace; task tokens create no schedules or agents;
+              erasures by label and namespace, and the wiping of files
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
