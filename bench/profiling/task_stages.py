@@ -18,7 +18,7 @@ from google.protobuf.message import Message
 
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.claims import claimed_task
-from coord.client.tasks.convert import groups, item_results, spec_message
+from coord.client.tasks.convert import groups, item_results, spec_message, submit_groups
 from coord.client.types import ClaimedTask, SubmittedTask
 from coord.codec.commands import decode_request
 from coord.codec.envelope import EnvelopeItem, encode_envelope, to_batch
@@ -84,7 +84,7 @@ class Stages:
         with self._timed("client"):
             for _ in range(REQUESTS):
                 messages = [spec_message(spec) for spec in specs]
-                for group, _ in groups(messages):
+                for group, _ in submit_groups(messages):
                     raws.append(_bytes(pb.SubmitRequest(header=self._header(), tasks=group)))
         answers = self._entry(TaskKind.SUBMIT_TASKS, raws)
         with self._timed("client"):
