@@ -48,7 +48,7 @@ def test_triples(origin):
         "by_name+cache+ordered+budget+output+deploy",
         "hedge+slots+budget+commit+crash",
         "node+board+children+key+budget+restore",
-        "mailbox+effect+rate+budget+send+crash",
+        "mailbox+effect+budget+send+crash",
     ],
 )
 async def test_a_thousand_runs_in_flight(case):

@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+from coord.client import TaskState
 from tests.combination.world import MAX_ATTEMPTS
 
 
@@ -26,8 +27,11 @@ async def an_effect_happens_once(trial):
 
 
 async def a_message_is_handled_once(trial):
+    callers = {call.task_id for call in trial.model.calls}
     for task in trial.tasks.values():
-        if task.spec.type == "work" and task.task_id not in trial.run_of:
+        # A retried agent cancels a successor that has yet to receive anything.
+        withdrawn = task.state is TaskState.CANCELLED and task.task_id not in callers
+        if task.spec.type == "work" and task.task_id not in trial.run_of and not withdrawn:
             yield f"{task.task_id} is a second task for an order"
     if send := trial.features.get("send"):
         received = Counter(draft for drafts in send.received.values() for draft in drafts)

@@ -12,6 +12,7 @@ class WorkflowNode(Origin):
     name = "node"
 
     def declare(self, program):
+        del program.options["retention_ms"]  # a node is kept as long as its run
         program.work = program.agent.task(**program.options)(program.handler())
 
         @program.agent.task()
