@@ -359,6 +359,7 @@ def _diagnoses(reply: pb.DiagnoseResponse) -> list[NodeDiagnosis]:
             ca_expires_unix_ms=one.ca_expires_unix_ms,
             value_scans=one.value_scans,
             damaged_values=one.damaged_values,
+            history_copy=one.history_copy,
         )
         for one in reply.nodes
     ]

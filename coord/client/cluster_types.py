@@ -120,7 +120,8 @@ class NodeDiagnosis:
     """Measurements of one node. `clock_offset_ms` and `round_trip_us` are relative to the node that
     responded. `disk_error` explains a failed test write. The disk figures are 0 for a node without
     a disk, and the certificate times are 0 without TLS. `value_scans` and `damaged_values` count
-    the completed scans for damage and the damaged copies found since the node started."""
+    the completed scans for damage and the damaged copies found since the node started.
+    `history_copy` says why other members may have runs that its history still lacks."""
 
     id: str
     disk_free_bytes: int
@@ -135,6 +136,7 @@ class NodeDiagnosis:
     ca_expires_unix_ms: int
     value_scans: int = 0
     damaged_values: int = 0
+    history_copy: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@ segment stores it, in the same transaction as its records."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import astuple, dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
@@ -27,6 +28,10 @@ class GapReason(StrEnum):
     ERASURE = "erasure"  # the node has missed erasures that are no longer listed
 
 
+FILLABLE: Final = frozenset(GapReason) - {GapReason.DISABLED, GapReason.EVICTED}
+"""The reasons of the gaps that a node fills from its peers."""
+
+
 class Gap(NamedTuple):
     """A period in Unix time, including both ends. A gap from the capture has the `revision` at its
     end, because the store may have these runs from before a restart."""
@@ -35,6 +40,16 @@ class Gap(NamedTuple):
     to_ms: int
     reason: str
     revision: int = 0
+
+
+def outside(gaps: Iterable[Gap], periods: Iterable[Gap]) -> list[Gap]:
+    """Return the parts of gaps that are in none of the periods."""
+    rest = list(gaps)
+    for period in periods:
+        before = [gap._replace(to_ms=min(gap.to_ms, period.from_ms - 1)) for gap in rest]
+        after = [gap._replace(from_ms=max(gap.from_ms, period.to_ms + 1)) for gap in rest]
+        rest = [gap for gap in before + after if gap.from_ms <= gap.to_ms]
+    return sorted(rest)
 
 
 @dataclass(slots=True)
@@ -61,9 +76,11 @@ class Catalog:
     erased: int = 0
     extents: list[Extent] = field(default_factory=list)  # oldest first
     gaps: list[Gap] = field(default_factory=list)
+    losses: int = field(default=0, compare=False)  # fillable gaps added since it was loaded
 
     def add_gap(self, from_ms: int, to_ms: int, reason: str) -> None:
-        """Record a gap. Gaps are only ever widened, never dropped."""
+        """Record a gap, or widen one that is near it."""
+        self.losses += reason in FILLABLE
         for old in [gap for gap in self.gaps if gap.reason == reason]:
             is_near = from_ms - _JOINED_MS <= old.to_ms and old.from_ms <= to_ms + _JOINED_MS
             if is_near or reason == GapReason.EVICTED:
@@ -73,6 +90,15 @@ class Catalog:
         if len(self.gaps) > _MAX_GAPS:
             first, second = self.gaps[:2]
             self.gaps[:2] = [first._replace(to_ms=max(first.to_ms, second.to_ms))]
+
+    def close_gap(self, period: Gap, lacking: list[Gap]) -> None:
+        """Record that a period was copied from a store that has the gaps `lacking`."""
+        pauses = [gap for gap in lacking if gap.reason == GapReason.DISABLED]
+        filled = outside([period], [gap for gap in lacking if gap not in pauses])
+        rest = outside([gap for gap in self.gaps if gap.reason in FILLABLE], filled)
+        self.gaps = sorted(rest + [gap for gap in self.gaps if gap.reason not in FILLABLE])
+        for pause in pauses:
+            self.add_gap(pause.from_ms, pause.to_ms, pause.reason)
 
     def encode(self) -> bytes:
         """Return the stored form."""

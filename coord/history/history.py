@@ -16,6 +16,7 @@ from coord.core.base.request import Event
 from coord.core.history.state import Erasure, HistorySettings, HistoryTables, history_tables
 from coord.history.capture import Capture
 from coord.history.catalog import Gap
+from coord.history.pages import Page
 from coord.history.store import ERRORS, Batch, Store, Usage
 from coord.history.values import HeldValues
 from coord.runtime import errors
@@ -56,9 +57,10 @@ class History(Part):
         self._capture = Capture(machine.state, self._values)
         self._thread: DiskThread | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._jobs = 0
+        self._jobs = self._gaps_in_writes = 0
         self._settings = HistorySettings()  # of the last batch
         self.usage = Usage()
+        self.is_copying = False  # pages from a peer are arriving
         # Until the store is loaded, it is unknown which values it refers to.
         self._loading = None if self._in_memory else machine.values.pin()
         machine.on_snapshot(lambda: self._flush(sync=True))
@@ -90,9 +92,19 @@ class History(Part):
         return [gap for gap in self.usage.gaps if gap.to_ms >= since_ms]
 
     @property
+    def has_unwritten_gaps(self) -> bool:
+        """Whether `gaps` may be incomplete until the next write has finished."""
+        return bool(self._capture.gaps or self._gaps_in_writes)
+
+    @property
+    def lacks_space(self) -> bool:
+        """Whether the node needs the history's disk space for itself."""
+        return self._spare_bytes() < 0
+
+    @property
     def problem(self) -> str:
         """Why runs cannot be recorded at present, or ""."""
-        if self.tables.settings.enabled and self._spare_bytes() < 0:
+        if self.tables.settings.enabled and self.lacks_space:
             return "the disk is nearly full, so runs are being evicted; free up disk space"
         return self.usage.problem
 
@@ -154,6 +166,15 @@ class History(Part):
         except ERRORS as error:
             raise errors.busy(_RETRY_MS, f"cannot read the history: {error}") from error
 
+    async def merge(self, page: Page) -> bool:
+        """Store a page from another node with its values, and evict what exceeds the budget. See
+        `Page.merge_into` for the result, and `read` and `HeldValues.fetch` for the errors."""
+        if not await self.read(page.merge_into):
+            return False
+        await self._values.fetch(b"".join([one.row[7] for one in page.records]))
+        self._flush(evict=not self._jobs)
+        return True
+
     async def _read(self, query: Callable[[Store], T]) -> T:
         needed = next(self.tables.erasures.keys_between(reverse=True), 0)
         while self._is_open:
@@ -205,6 +226,7 @@ class History(Part):
         because it needs current sizes."""
         state, self._settings = self._machine.state, self.tables.settings
         rows, gaps, size = self._capture.take()
+        self._gaps_in_writes += len(gaps)
         batch = Batch(self._settings, state.revision, state.wall_ms, rows, gaps, sync=sync)
         batch.erasures = self._erasures(_ERASURES_AT_ONCE)
         if evict:
@@ -213,6 +235,7 @@ class History(Part):
 
         def written(segment: int | None) -> None:
             self._capture.queued_bytes -= size
+            self._gaps_in_writes -= len(gaps)
             if segment:
                 self._values.assign(segment, held)
             else:

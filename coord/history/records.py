@@ -128,6 +128,14 @@ head and body, its `HELD` values, and the serials of its runs. A lease alone has
 a run. A block (see `coord.history.blocks`) has several runs, and its serial is their lowest."""
 
 
+class Copied(NamedTuple):
+    """A record from another store. `searched` has the folded errors of all attempts of its run."""
+
+    row: Row
+    searched: bytes
+    is_listed: bool
+
+
 def sealed(packed: bytes) -> bytes:
     """Return packed bytes with their checksum."""
     return packed + crc32(packed).to_bytes(_CRC_BYTES)

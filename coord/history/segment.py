@@ -8,7 +8,7 @@ Methods raise sqlite3.Error, or DamagedError."""
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -18,7 +18,7 @@ import msgpack
 from coord.core.history.state import Erasure
 from coord.core.tasks.records import serial_of
 from coord.history.blocks import REACH, heads_in, without
-from coord.history.records import HELD, DamagedError, Head, Row, sealed, unsealed
+from coord.history.records import HELD, Copied, DamagedError, Head, Row, sealed, unsealed
 from coord.history.terms import erasure_query, error_terms
 
 _FORMAT: Final = 2
@@ -144,7 +144,29 @@ class Segment:
         self._insert("terms (rowid, words)", 2, words)
         self._insert("held", 2, held)
         times = records[2::9]
-        self._insert("batches", 4, [rows[-1][0], rows[0][0], min(times), max(times)])
+        batch = """
+            INSERT INTO batches VALUES (?, ?, ?, ?) ON CONFLICT (last) DO UPDATE SET
+                first = min(first, excluded.first), min_ms = min(min_ms, excluded.min_ms),
+                max_ms = max(max_ms, excluded.max_ms)
+        """
+        self._db.execute(batch, (rows[-1][0], rows[0][0], min(times), max(times)))
+
+    def keep_newest(self, serials: Iterable[int], newer: set[int]) -> None:
+        """List only the newest record of each of these runs, and none of those in `newer`. Add the
+        runs that this segment has to `newer`."""
+        query = f"""
+            SELECT group_concat(revision || ' ' || serial) FROM records
+            WHERE serial IN {_set(serials)} AND length(body)
+        """
+        found = [tuple(map(int, item.split())) for item in _items(self._one(query))]
+        superseded = []
+        for revision, serial in sorted(found, reverse=True):
+            if serial in newer:
+                superseded.append(revision)
+            newer.add(serial)
+        if superseded:
+            self._db.execute(f"UPDATE records SET listed = 0 WHERE revision IN {_set(superseded)}")
+            self.sync()
 
     def unlist(self, serials: Iterable[int]) -> None:
         """Hide the records of these runs from listings."""
@@ -314,6 +336,77 @@ class Segment:
             raise DamagedError("a record is missing")
         return body[index] if span else body
 
+    # ---- reads for copies
+
+    def bounds(self) -> tuple[int, int]:
+        """Return the first and the last revision, which are 0 without records."""
+        ends = [f"(SELECT {end}(revision) FROM records)" for end in ("min", "max")]
+        first, last = self._row(f"SELECT {', '.join(ends)}")
+        return first or 0, last or 0
+
+    def revisions(self, first: int, last: int, most: int = -1) -> list[int]:
+        """Return the keys of the newest records between two revisions, newest first."""
+        query = """
+            SELECT group_concat(revision) FROM (
+                SELECT revision FROM records WHERE revision BETWEEN ? AND ?
+                ORDER BY revision DESC LIMIT ?
+            )
+        """
+        return sorted(map(int, _items(self._one(query, first, last, most))), reverse=True)
+
+    def around(self, from_ms: int, to_ms: int) -> tuple[int, int, int]:
+        """Return the time and the first revision of the last batch before a period, and the first
+        revision after the period. Each is 0 if there is none."""
+        query = """
+            SELECT max_ms, first FROM batches WHERE max_ms < ? ORDER BY max_ms DESC, first LIMIT 1
+        """
+        at_ms, before = self._db.execute(query, (from_ms,)).fetchone() or (0, 0)
+        after = self._one("SELECT min(first) FROM batches WHERE min_ms > ?", to_ms)
+        return at_ms, before, after or 0
+
+    def latest_ms(self, last: int) -> int:
+        """Return a time that no record up to a revision exceeds."""
+        return self._one("SELECT max(max_ms) FROM batches WHERE first <= ?", last) or 0
+
+    def terms(self, digit: str, first: int, last: int) -> list[tuple[int, str]]:
+        """Return the hashed terms that start with a digit, each after the revision that has it."""
+        self._db.execute(
+            "CREATE VIRTUAL TABLE IF NOT EXISTS temp.words USING fts5vocab(main, terms, instance)"
+        )
+        query = """
+            SELECT group_concat(doc || ' ' || term) FROM temp.words
+            WHERE term >= ? AND term <= ? AND doc BETWEEN ? AND ?
+        """
+        found = _items(self._one(query, f"{digit}0", f"{digit}g", first, last))
+        return [(int(revision), word.decode()) for revision, word in map(bytes.split, found)]
+
+    def copies(
+        self, revisions: Sequence[int], terms: Mapping[int, str], most: int, most_in_values: int
+    ) -> list[Copied]:
+        """Return the newest of these records in ascending order, until they have `most` bytes or
+        refer to `most_in_values`."""
+        query = f"""
+            SELECT group_concat(
+                revision || ' ' || serial || ' ' || at_ms || ' ' || listed || ' ' || span || ' ' ||
+                hex(head) || ' ' || hex(search) || ' ' || hex(error) || ' ' || hex(body) || ' ' ||
+                hex(entries)
+            ) FROM (
+                SELECT revision, sum(size) OVER (ORDER BY revision DESC) - size AS taken FROM (
+                    SELECT revision,
+                        length(head) + length(search) + length(error) + length(body) AS size
+                    FROM records WHERE revision IN {_set(revisions)}
+                )
+            ) JOIN records USING (revision) LEFT JOIN held USING (revision) WHERE taken < ?
+        """
+        found = sorted([_copied(item, terms) for item in _items(self._one(query, most))])
+        if not found:
+            raise DamagedError("a record is missing")
+        start = len(found)
+        while start and most_in_values > 0:
+            start -= 1
+            most_in_values -= sum([size for _, size in HELD.iter_unpack(found[start].row[7])])
+        return found[start:]
+
     def _one(self, query: str, *given: object) -> Any:
         return self._row(query, *given)[0]
 
@@ -344,6 +437,23 @@ def is_damage(error: Exception) -> bool:
     if isinstance(error, DamagedError | UnicodeDecodeError):
         return True
     return getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE
+
+
+def _copied(item: bytes, terms: Mapping[int, str]) -> Copied:
+    """Return a record after checking it, so that damage does not spread to other nodes."""
+    fields = item.split(b" ")
+    revision, serial, at_ms, listed, span = map(int, fields[:5])
+    head, search, error, body, held = map(_unhexed, fields[5:])
+    heads, serials = heads_in(unsealed(head)), []
+    if len(held) % HELD.size:
+        raise DamagedError("a list of values is incomplete")
+    if body:
+        unsealed(body)
+        # A block keeps its span when the tasks at its ends are erased.
+        serials = sorted({serial, serial + span, *[one.serial for one in heads]})
+    text = error.decode(errors="replace")
+    row = (revision, serial, at_ms, terms[revision], text, head, body or None, held, serials)
+    return Copied(row, search, bool(listed))
 
 
 def _is_named(head: Head, erasure: Erasure) -> bool:

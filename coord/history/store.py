@@ -8,7 +8,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -18,7 +18,7 @@ from coord.core.history.state import Erasure, HistorySettings
 from coord.core.tasks.records import serial_of
 from coord.history.catalog import Catalog, Extent, Gap, GapReason
 from coord.history.erasing import children, groups, in_namespace, matching
-from coord.history.records import HELD, DamagedError, Row
+from coord.history.records import HELD, Copied, DamagedError, Row
 from coord.history.segment import Segment, is_damage
 from coord.history.terms import folded
 from coord.history.values import MIN_VALUE_BYTES
@@ -59,6 +59,8 @@ class Usage(NamedTuple):
     evictions: int = 0  # of segments before their time, since the start
     gaps: tuple[Gap, ...] = ()
     problem: str = ""
+    revision: int = 0
+    losses: int = 0  # see `Catalog`
 
 
 class Store:
@@ -73,6 +75,8 @@ class Store:
         self._evictions = 0
         self._problem = ""
         self._saved = b""  # the catalog, as the newest segment has it
+        self._settings = HistorySettings()  # of the last batch
+        self._before_gap = 0  # the segment that a snapshot has ended, so that copies fit after it
         self.changed: dict[int, bytes] = {}
 
     @property
@@ -91,6 +95,8 @@ class Store:
             self._evictions,
             tuple(catalog.gaps),
             self._problem,
+            catalog.revision,
+            catalog.losses,
         )
 
     def load(self) -> None:
@@ -103,7 +109,8 @@ class Store:
         for number in reversed(numbers):
             try:
                 self._segments[number] = segment = Segment(self._path(number), create=False)
-                catalog = catalog or Catalog.decode(segment.catalog())
+                if catalog is None and (stored := segment.catalog()):  # copies have none
+                    catalog = Catalog.decode(stored)
                 self.changed[number] = segment.held()
             except ERRORS as error:
                 log.warning("history.damaged", path=str(self._path(number)), why=str(error))
@@ -155,6 +162,7 @@ class Store:
         # While the log is replayed, the settings may be outdated.
         is_current = batch.revision >= catalog.revision
         rows = sorted([row for row in batch.rows if row[0] > catalog.revision])
+        self._settings = batch.settings
         self._advance(batch)
         try:
             if is_current and batch.allowed_bytes is not None:
@@ -187,6 +195,9 @@ class Store:
                     continue  # nothing was recorded anywhere
             if gap.revision > catalog.revision:
                 catalog.add_gap(min(from_ms, gap.to_ms), gap.to_ms, gap.reason)
+                if gap.reason == GapReason.SNAPSHOT and catalog.extents:
+                    newest = catalog.extents[-1]
+                    self._before_gap = newest.number if newest.records else 0
         if batch.revision > catalog.revision:
             catalog.revision, catalog.wall_ms = batch.revision, batch.wall_ms
 
@@ -195,7 +206,11 @@ class Store:
     def _append(self, rows: list[Row], settings: HistorySettings) -> int:
         searched, unlisted = self._combine(rows)
         extents = self._catalog.extents
-        if not extents or self._is_complete(extents[-1], rows[-1][2], settings):
+        if (
+            not extents
+            or extents[-1].number == self._before_gap
+            or self._is_complete(extents[-1], rows[-1][2] - extents[-1].first_ms, settings)
+        ):
             self._add_segment()
         return self.attempt(extents[-1], self._insert, rows, searched, unlisted) or 0
 
@@ -238,20 +253,23 @@ class Store:
         }
         return searched, {row[0] for row in rows if newest.get(row[1]) != row[0]}
 
-    def _is_complete(self, extent: Extent, at_ms: int, settings: HistorySettings) -> bool:
+    def _is_complete(self, extent: Extent, span_ms: int, settings: HistorySettings) -> bool:
         size = self._segments[extent.number].size_bytes
         share = settings.budget_bytes // _SEGMENTS
         all_values = sum([one.value_bytes for one in self._catalog.extents])
         return extent.records > 0 and (
             size >= share
             or size + extent.value_bytes >= max(share, all_values // _SEGMENTS_OF_LIVE_VALUES)
-            or at_ms - extent.first_ms >= settings.retention_ms // _SEGMENTS
+            or span_ms >= settings.retention_ms // _SEGMENTS
         )
 
     def _add_segment(self) -> None:
         extents = self._catalog.extents
         if extents:
             self.attempt(extents[-1], self._segments[extents[-1].number].seal)
+        extents.append(self._create())
+
+    def _create(self) -> Extent:
         self._last_number = number = self._last_number + 1
         try:
             if self._directory is not None:
@@ -260,7 +278,7 @@ class Store:
         except BaseException:
             self._delete(number)
             raise
-        extents.append(Extent(number))
+        return Extent(number)
 
     def _save(self, *, sync: bool) -> None:
         extents = self._catalog.extents
@@ -276,6 +294,64 @@ class Store:
                 segment.sync()
 
         self.attempt(extents[-1], save)
+
+    # ---- filling gaps
+
+    def merge(self, records: Sequence[Copied]) -> None:
+        """Durably add the records that the store lacks. They are sorted, and none is after the
+        catalog's revision. Damage that this finds counts in `Usage.losses`."""
+        rest = list(records)
+        while rest:
+            extent, first = self._place_for(rest[-1].row[0], min([one.row[2] for one in rest]))
+            group = [one for one in rest if one.row[0] >= first]
+            del rest[-len(group) :]
+            self.attempt(extent, self._merge_into, extent, group)
+        serials, newer = {one.row[1] for one in records}, set[int]()
+        for extent, segment in self.newest_first():
+            if own := [one for one in serials if extent.first_serial <= one <= extent.last_serial]:
+                self.attempt(extent, segment.keep_newest, own, newer)
+
+    def close_gap(self, period: Gap, lacking: list[Gap], losses: int) -> None:
+        """See `Catalog.close_gap`. `losses` is from the start of the copy: after a further one, the
+        period may be incomplete again."""
+        if losses == self._catalog.losses and period.from_ms <= period.to_ms:
+            self._catalog.close_gap(period, lacking)
+            self._save(sync=False)
+
+    def _place_for(self, revision: int, from_ms: int) -> tuple[Extent, int]:
+        """Return the segment for a record, and the first revision that may go there with it.
+        Searches need segments whose revisions are in order and do not overlap."""
+        extents, floor = self._catalog.extents, 0
+        for extent in list(extents):
+            first, last = self.attempt(extent, self._segments[extent.number].bounds) or (0, 0)
+            if first <= revision <= last:
+                return extent, first
+            if revision < first:
+                if not self._is_complete(extent, extent.last_ms - from_ms, self._settings):
+                    return extent, floor + 1
+                extents.insert(extents.index(extent), created := self._create())
+                return created, floor + 1
+            floor = max(floor, last)
+        if not extents or extents[-1].records:
+            self._add_segment()
+        return extents[-1], floor + 1
+
+    def _merge_into(self, extent: Extent, records: list[Copied]) -> None:
+        segment = self._segments[extent.number]
+        present = set(segment.revisions(records[0].row[0], records[-1].row[0]))
+        if rows := [one.row for one in records if one.row[0] not in present]:
+            # The catalog may be in another file. It comes first, because erasures and reads skip a
+            # segment whose bounds are too narrow.
+            for name, value in asdict(_extended(extent, rows)).items():
+                setattr(extent, name, value)
+            self._save(sync=True)
+            searched = {one.row[0]: one.searched for one in records}
+            unlisted = {one.row[0] for one in records if not one.is_listed}
+            with segment.transaction():
+                segment.insert(rows, searched, unlisted)
+            if any(row[7] for row in rows):
+                self.changed[extent.number] = segment.held()
+        segment.sync()
 
     # ---- removing
 

@@ -6,10 +6,14 @@ collection with their last record."""
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
 from coord.history.records import HELD
+from coord.values.errors import ValueUnavailableError
 from coord.values.front import Values
+from coord.values.port import count_within
+from coord.values.search import MAX_KEYS
 
 MIN_VALUE_BYTES: Final = 4_096
 """The least that a value counts for, so that the budget also bounds the memory for the keys."""
@@ -21,6 +25,7 @@ class HeldValues:
     """Reference counts for the values of one history. Lists of values are joined `HELD` entries."""
 
     def __init__(self, values: Values) -> None:
+        self._values = values
         self._inventory = values.inventory
         self._counts: dict[bytes, int] = {}
         self._adopted: set[bytes] = set()
@@ -59,6 +64,40 @@ class HeldValues:
         self.release(self._of_segments.pop(segment, b""))
         if held:
             self.assign(segment, held)
+
+    async def fetch(self, held: bytes) -> None:
+        """Durably store the values of copied records, from other nodes. One that no member has is
+        skipped. Raises ValueUnavailableError."""
+        values, sizes = self._values, dict(HELD.iter_unpack(held))
+        keys = [key for key in sizes if self._lacks(key)]
+        while keys:
+            count = count_within([sizes[key] for key in keys[:MAX_KEYS]], values.limits.batch_bytes)
+            try:
+                found = await values.read(keys[:count])
+            except ValueUnavailableError as error:
+                if not error.lost:
+                    raise
+                keys.remove(error.key)
+                continue
+            # Without a pin, a wipe would pass over a value that is erased before it is written.
+            with values.pin(keys[:count]):
+                for key, stored in zip(keys, found, strict=False):
+                    if self._lacks(key):  # its record may have been erased meanwhile
+                        self._adopt([key])
+                        values.writer.add(key, stored)
+                await self._sync()
+            del keys[:count]
+
+    def _lacks(self, key: bytes) -> bool:
+        is_here = key in self._adopted or key in self._inventory
+        return key in self._counts and (not is_here or key in self._inventory.missing)
+
+    async def _sync(self) -> None:
+        outcomes: asyncio.Queue[Exception | None] = asyncio.Queue(1)
+        self._values.writer.sync(outcomes.put_nowait)
+        while await outcomes.get():  # the disk is full
+            await asyncio.sleep(self._values.limits.flush_s)
+            self._values.writer.sync(outcomes.put_nowait)
 
     def _adopt(self, garbage: list[bytes]) -> list[bytes]:
         rest = []

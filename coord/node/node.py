@@ -14,6 +14,7 @@ import structlog
 from coord.backup.errors import BackupError
 from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.history.copier import Copier
 from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
@@ -121,6 +122,7 @@ class Node:
             security.ask_leader = self.server.ask_for_certificate
             self._watching.append(asyncio.create_task(security.watch(), name="certificate-watch"))
         self._start_wiper()
+        self._start_copier()
         if self.config.backup_destination:
             schedule = BackupSchedule(self.config, self.server.backend, self._machine.wall_ns)
             self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
@@ -177,6 +179,13 @@ class Node:
             server.state_machine.on_restored(wiper.on_restored)
             server.backend.wipe_status = wiper.status
             self._watching.append(asyncio.create_task(wiper.run(), name="wiper"))
+
+    def _start_copier(self) -> None:
+        server = self.server
+        if isinstance(server.replicator, PySyncObjReplicator):
+            copier = Copier(server.history, server.state_machine, server.replicator.history_link)
+            server.backend.history_copy = copier.status
+            self._watching.append(asyncio.create_task(copier.run(), name="history-copier"))
 
     def _why_not_ready(self) -> str:
         if self._leaving or not self._serving:

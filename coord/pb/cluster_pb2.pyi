@@ -191,7 +191,7 @@ class DiskDiagnosis(_message.Message):
     def __init__(self, free_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., sync_median_us: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class NodeDiagnosis(_message.Message):
-    __slots__ = ("id", "disk", "memory_bytes", "clock_offset_ms", "round_trip_us", "election_timeout_ms", "certificate_begins_unix_ms", "ca_expires_unix_ms", "value_scans", "damaged_values")
+    __slots__ = ("id", "disk", "memory_bytes", "clock_offset_ms", "round_trip_us", "election_timeout_ms", "certificate_begins_unix_ms", "ca_expires_unix_ms", "value_scans", "damaged_values", "history_copy")
     ID_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -202,6 +202,7 @@ class NodeDiagnosis(_message.Message):
     CA_EXPIRES_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     VALUE_SCANS_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_VALUES_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_COPY_FIELD_NUMBER: _ClassVar[int]
     id: str
     disk: DiskDiagnosis
     memory_bytes: int
@@ -212,7 +213,8 @@ class NodeDiagnosis(_message.Message):
     ca_expires_unix_ms: int
     value_scans: int
     damaged_values: int
-    def __init__(self, id: _Optional[str] = ..., disk: _Optional[_Union[DiskDiagnosis, _Mapping]] = ..., memory_bytes: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., round_trip_us: _Optional[int] = ..., election_timeout_ms: _Optional[int] = ..., certificate_begins_unix_ms: _Optional[int] = ..., ca_expires_unix_ms: _Optional[int] = ..., value_scans: _Optional[int] = ..., damaged_values: _Optional[int] = ...) -> None: ...
+    history_copy: str
+    def __init__(self, id: _Optional[str] = ..., disk: _Optional[_Union[DiskDiagnosis, _Mapping]] = ..., memory_bytes: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., round_trip_us: _Optional[int] = ..., election_timeout_ms: _Optional[int] = ..., certificate_begins_unix_ms: _Optional[int] = ..., ca_expires_unix_ms: _Optional[int] = ..., value_scans: _Optional[int] = ..., damaged_values: _Optional[int] = ..., history_copy: _Optional[str] = ...) -> None: ...
 
 class DiagnoseResponse(_message.Message):
     __slots__ = ("nodes",)

@@ -606,6 +606,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.NodeDiagnosis.certificate_begins_unix_ms": "Both are 0 without TLS. With several trusted CAs, the one that expires last counts.",
     "coord.v1.NodeDiagnosis.clock_offset_ms": "How far its clock is ahead of the responding node's, give or take half a round trip.",
     "coord.v1.NodeDiagnosis.disk": "Absent if the node stores nothing on disk.",
+    "coord.v1.NodeDiagnosis.history_copy": "Why other members may have runs that its history still lacks. Empty if none has.",
     "coord.v1.NodeDiagnosis.memory_bytes": "The memory of the node's machine or container.",
     "coord.v1.NodeDiagnosis.round_trip_us": "From the responding node.",
     "coord.v1.NodeDiagnosis.value_scans": "Since the node started: completed scans of its stored values, and the damaged or missing copies that it has found.",

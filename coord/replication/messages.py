@@ -30,6 +30,7 @@ introduction    nonce, incarnation, virgin, votes, founders, members_index, memb
 snapshot_ack    index, snapshot_term, offset (how much the receiver has), done
 values_wanted   the request for the values of some keys: request (its number), keys
 values          the sender's copies of the first of them: request, keys, values (nil: no copy)
+history         a request for a page of the run history, or the page: request, reply, data
 """
 
 from __future__ import annotations
@@ -186,6 +187,7 @@ FIELDS: Mapping[str, Mapping[str, _Check]] = {
     },
     "values_wanted": {"request": _is_number, "keys": _is_keys},
     "values": {"request": _is_number, "keys": _is_keys, "values": _is_values},
+    "history": {"request": _is_number, "reply": _is_flag, "data": _is_bytes},
     "members": {"index": _is_number, "members": _is_members, "committed": _is_flag},
     "behind": {"known": _is_number},
     "introduce": {"nonce": _is_number},

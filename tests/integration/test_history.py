@@ -11,7 +11,7 @@ import pytest
 from coord.client import Client, Stale
 from coord.client.erasure.eraser import Eraser
 from coord.client.erasure.planning import Selection
-from coord.history import history
+from coord.history import copier, history
 from coord.values import front
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish, ids
@@ -26,6 +26,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 def _work_often(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(front, "ValueLimits", lambda: replace(QUICK, collect_s=0.01))
     monkeypatch.setattr(history, "_TICK_S", 0.02)
+    monkeypatch.setattr(copier, "_POLL_S", 0.05)
 
 
 async def finish_large(client: Client, number: int) -> tuple[str, bytes]:
@@ -70,7 +71,10 @@ async def test_values_outlive_the_state_and_a_restart_until_they_are_evicted(
         assert "disk is nearly full" in (await client.history.status()).problem
 
 
-async def test_a_failover_keeps_the_history_and_a_snapshot_brings_erasures(tmp_path: Path) -> None:
+async def test_a_failover_keeps_the_history_and_a_snapshot_brings_erasures(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(copier, "COPY_LEVEL", 1_000)  # as during an upgrade
     async with DiskNodes(tmp_path, 3, snapshot_entries=100, keep_entries=1) as nodes:
         await nodes.serving()
         async with nodes.client() as client:
@@ -131,3 +135,42 @@ async def test_a_node_restarts_with_a_log_that_a_wipe_has_emptied(tmp_path: Path
         await nodes.serving()
         assert (await client.history.get(kept)).input == b"bobby" * 300
         assert (await eraser.wait(revision))[0].wiped_revision == revision
+
+
+async def test_the_history_survives_replacing_every_node(tmp_path: Path) -> None:
+    async with (
+        DiskNodes(tmp_path, 3, snapshot_entries=100, keep_entries=1) as nodes,
+        nodes.client() as client,
+    ):
+        await nodes.serving()
+        task_id, payload = await finish_large(client, 0)
+        kept = [task_id, await finish(client, error="card expired", labels={"user": "bob"})]
+        for name in ("annika", "carmen"):
+            await finish(client, payload=name.encode() * 300, labels={"user": name}, retention_ms=1)
+
+        async def erase(name: str) -> None:
+            eraser = Eraser(client._core, Selection({"user": name}))
+            await eraser.wait(await eraser.erase(0))
+
+        await erase("annika")  # this also replaces the logs with snapshots
+        for node_id in nodes.ids:
+            await nodes.stop(node_id)
+            nodes.lose_disk(node_id)
+            kept.append(await finish(client))
+            await nodes.serving(node_id)
+            server = nodes.nodes[node_id].server
+            await eventually(lambda one=server: one.replicator.status().role.value != "learner")
+            await eventually(lambda one=server: not one.backend.history_copy())
+            assert files_with(nodes.data(node_id) / "values", "carmen")
+            assert not files_with(nodes.data(node_id), "annika")
+        await erase("carmen")
+        await nodes.stop()
+        assert not files_with(tmp_path, "carmen")
+        for node_id in nodes.ids:  # alone, so that no peer supplies a value
+            await nodes.start(node_id)
+            async with nodes.client(node_id) as alone:
+                assert await ids(alone, stale=Stale()) == kept
+                assert await ids(alone, stale=Stale(), error="expired") == kept[1:2]
+                assert (await alone.history.get(task_id, stale=Stale())).input == payload
+                assert (await alone.history.status(stale=Stale())).gaps == ()
+            await nodes.stop()

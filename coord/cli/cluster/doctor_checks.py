@@ -274,6 +274,20 @@ def _values(evidence: Evidence) -> Iterator[Result]:
     yield from _unmeasured(evidence, "stored values")
 
 
+def _history(evidence: Evidence) -> Iterator[Result]:
+    for one in evidence.measured:
+        if one.history_copy:
+            yield Result(
+                Status.WARNING,
+                f"its run history is incomplete: {one.history_copy}",
+                "Wait for this check to pass before you replace or remove another node.",
+                one.id,
+            )
+    if evidence.measured:
+        yield Result(Status.OK, "no node has runs left to copy")
+    yield from _unmeasured(evidence, "run history")
+
+
 def _clocks(evidence: Evidence) -> Iterator[Result]:
     nodes = evidence.measured
     if nodes:
@@ -505,6 +519,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "disk-sync": _disk_sync,
     "disk-space": _disk_space,
     "values": _values,
+    "history": _history,
     "clocks": _clocks,
     "network": _network,
     "versions": _versions,

@@ -31,6 +31,7 @@ from coord.replication.host.status import status_before_start, status_of
 from coord.replication.peers.tls import PeerSecurity
 from coord.replication.port import KeepsValues, ReplicaStatus, StateMachine
 from coord.replication.raft.health import StoreState
+from coord.replication.raft.history import HistoryLink
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import load_in_thread
@@ -220,6 +221,12 @@ class PySyncObjReplicator:
         """Count another store's faults against this node's fitness to lead. Only after `start`."""
         assert self._driver.replica is not None, "start first"
         self._driver.replica.health.watch(name, report)
+
+    @property
+    def history_link(self) -> HistoryLink:
+        """The connections over which nodes copy their run history. Only after `start`."""
+        assert self._driver.replica is not None, "start first"
+        return self._driver.replica.history_link
 
     def _ports(self, links: PeerLinks, log_storage: LogStorage) -> NodePorts:
         return NodePorts(

@@ -69,6 +69,7 @@ NUMBERS: Final[Mapping[str, Mapping[str, Kind]]] = {
         "offset": Kind.SIZE,
     },
     "snapshot_ack": {"index": _I, "snapshot_term": _T, "offset": Kind.SIZE},
+    "history": {"request": Kind.RANDOM},
     "values_wanted": {"request": _C},
     "values": {"request": _C},
     "members": {"index": _I},

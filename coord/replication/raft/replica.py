@@ -28,6 +28,7 @@ from coord.replication.port import (
 from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.raft.following import Following
 from coord.replication.raft.health import StoreState
+from coord.replication.raft.history import HistoryLink
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.log_cache import LogCache
@@ -136,6 +137,7 @@ class Replica:
             self.reconfiguration,
             self.state_check,
         )
+        self.history_link = HistoryLink(context)
         self._handlers: dict[str, Callable[[str, Message], None]] = {
             **self._following.handlers,
             **self.leading.handlers,
@@ -144,6 +146,7 @@ class Replica:
             **self.reconfiguration.handlers,
             **self.state_check.handlers,
             **ValueExchange(context, self.values).handlers,
+            **self.history_link.handlers,
         }
         # Bound once, because these run for every message or request.
         self.settle = self._changes.settle

@@ -111,6 +111,7 @@ class Backend:
     election_timeout_ms: int = 600
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
     wipe_status: Callable[[], tuple[int, str, str]] | None = None  # see `coord.node.wiping`
+    history_copy: Callable[[], str] | None = None  # see `coord.history.copier`
     reads: int = 0  # since the start; backups slow down while it grows
     backups: BackupActivity = field(default_factory=BackupActivity)
     logins: Logins = field(default_factory=Logins)

@@ -48,6 +48,7 @@ class DiagnosisService:
         own = pb.NodeDiagnosis() if backend.inspect is None else await backend.inspect()
         own.id = backend.node_id
         own.value_scans, own.damaged_values = backend.values.scans, backend.values.damaged
+        own.history_copy = backend.history_copy() if backend.history_copy else ""
         return own
 
     async def _ask(self, member: Member) -> pb.NodeDiagnosis | None:

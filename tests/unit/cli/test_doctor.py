@@ -91,6 +91,7 @@ FAULTS = [
     ("disk-sync", PROBLEM, "200 ms", evidence(node={"sync_median_us": 200_000})),
     ("disk-sync", PROBLEM, "failed: I/O error", evidence(node={"disk_error": "I/O error"})),
     ("disk-sync", WARNING, "nothing on disk", evidence(node={"disk_total_bytes": 0})),
+    ("history", WARNING, "n3: its run history is", evidence(node={"history_copy": "copying"})),
     ("values", WARNING, "n3: found 2 damaged values", evidence(node={"damaged_values": 2})),
     ("disk-space", WARNING, "n3: 9 GiB of 100 GiB", evidence(node={"disk_free_bytes": 9 * GIB})),
     ("disk-space", PROBLEM, "n3: 1 GiB of", evidence(node={"disk_free_bytes": GIB})),

@@ -31,6 +31,7 @@ from coord.runtime import errors
 _PATH: Final = "/coord.v1.Erasure/"
 _PAGE_RUNS: Final = 500
 _PAGE_BYTES: Final = 2 * 1024 * 1024
+_COPY_RETRY_MS: Final = 500
 _ASK_TIMEOUT_S: Final = 1.5
 
 
@@ -57,6 +58,9 @@ class ErasureService:
             raise errors.level_too_low("coord erase", state.level, WIPE_LEVEL)
         tables = state.parts["erasure"]
         if request.kind == HISTORY:
+            if backend.history.is_copying:  # it may have a run, but not yet its labelled parent
+                why = "the leader is still copying the run history; try again when it has finished"
+                raise errors.busy(_COPY_RETRY_MS, why)
             span = request.after_revision, after[0] if after else 0
             page, cursor = await backend.history.read(partial(_history_page, wanted, *span))
         elif request.kind == KEYS:
