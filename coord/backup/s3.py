@@ -19,9 +19,8 @@ from coord.backup.destination import SUFFIX, StoredFile
 from coord.backup.errors import BackupError, BackupExistsError
 from coord.backup.format import Read
 
-PART_BYTES = 8 * 1024 * 1024
-# S3 allows 10,000 parts, so parts grow by `PART_BYTES` after this many. That is enough for 430 GB.
-_PARTS_PER_SIZE: Final = 1_000
+# R2 requires parts of equal size, and S3 allows 10,000. This size is enough for 460 GB.
+PART_BYTES = 44 * 1024 * 1024
 _NOT_IMPLEMENTED: Final = 501
 _CREDENTIALS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 _REMEDIES: Final = {
@@ -119,8 +118,8 @@ class _ObjectUpload:
 
     def write(self, data: bytes) -> None:
         self._buffer += data
-        while len(self._buffer) > (size := PART_BYTES * (1 + len(self._parts) // _PARTS_PER_SIZE)):
-            self._send(size)
+        while len(self._buffer) > PART_BYTES:
+            self._send(PART_BYTES)
 
     def commit(self) -> None:
         self._send(len(self._buffer))
@@ -131,7 +130,9 @@ class _ObjectUpload:
             try:
                 self._client.complete_multipart_upload(**request, IfNoneMatch="*")
             except ClientError as error:
-                if error.response["ResponseMetadata"]["HTTPStatusCode"] != _NOT_IMPLEMENTED:
+                status = error.response["ResponseMetadata"]["HTTPStatusCode"]
+                code = error.response.get("Error", {}).get("Code")  # GCS sends it with status 400
+                if status != _NOT_IMPLEMENTED and code != "NotImplemented":
                     raise
                 self._client.complete_multipart_upload(**request)
         self._upload = {}

@@ -86,6 +86,7 @@ def _creates_bucket(client: Any) -> bool:
 async def test_backups_in_seaweedfs(
     s3: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(s3_module, "PART_BYTES", 8 * 1024 * 1024)
     url, key = "s3://backups/prod a+b", create_key(tmp_path / "key")
     async with real_nodes(tmp_path, 1) as nodes, Client(nodes.endpoints) as client:
         for _ in range(40):

@@ -34,7 +34,8 @@ def use_s3_at(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
 class FakeS3(ThreadingHTTPServer):
     """`failing_part` gets an error. With `cuts_reads`, a download ends halfway. With
     `hides_objects`, HEAD is denied, as for credentials that may only write. Without
-    `has_conditions`, If-None-Match is rejected."""
+    `has_conditions`, If-None-Match is rejected with `unsupported_status`. Like R2, it requires
+    parts of equal size."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -45,6 +46,7 @@ class FakeS3(ThreadingHTTPServer):
         self.cuts_reads = False
         self.hides_objects = False
         self.has_conditions = True
+        self.unsupported_status = 501
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -90,7 +92,9 @@ class _Handler(BaseHTTPRequestHandler):
                 return self._error(500, "InternalError")
             s3.uploads[key].append(body)
         elif "If-None-Match" in self.headers and not s3.has_conditions:
-            return self._error(501, "NotImplemented")
+            return self._error(s3.unsupported_status, "NotImplemented")
+        elif len({len(part) for part in s3.uploads[key][:-1]}) > 1:
+            return self._error(400, "InvalidPart")
         elif key in s3.objects and self.headers["If-None-Match"] == "*":
             return self._error(412, "PreconditionFailed")
         else:

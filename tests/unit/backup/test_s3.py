@@ -70,8 +70,21 @@ async def test_an_object_is_never_replaced(s3: FakeS3, hidden: bool) -> None:
     assert (s3.objects, s3.uploads) == ({"a b/x.backup": b"precious"}, {})
 
 
-async def test_a_store_without_conditional_writes_takes_backups(s3: FakeS3) -> None:
-    s3.has_conditions = False
+@pytest.mark.long
+async def test_over_a_thousand_parts_have_one_size(
+    s3: FakeS3, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(s3_module, "PART_BYTES", 1)
+    with closing(open_destination("s3://bucket")) as destination:
+        upload = destination.upload("x.backup")
+        upload.write(CHUNK[:1_010])
+        upload.commit()
+    assert s3.objects == {"x.backup": CHUNK[:1_010]}
+
+
+@pytest.mark.parametrize("status", [400, 501])
+async def test_a_store_without_conditional_writes_takes_backups(s3: FakeS3, status: int) -> None:
+    s3.has_conditions, s3.unsupported_status = False, status
     info = await saved()
     assert list_backups("s3://bucket/a b").backups == [info]
     with pytest.raises(BackupExistsError):
