@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import shutil
 from contextlib import AbstractAsyncContextManager
 from dataclasses import asdict, replace
 from enum import StrEnum
@@ -28,7 +29,7 @@ from coord.cli.keys.grants import (
     this_process,
     waiting_text,
 )
-from coord.cli.output import duration
+from coord.cli.output import duration, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Client, LockExplanation, LockGrant, LockInfo, LockSet
@@ -53,11 +54,19 @@ class _KeepsSeparator(PlainCommand):
 
 
 def _names_and_command(words: list[str]) -> tuple[list[str], list[str]]:
-    """Split the arguments at `--`. Without names before one, only the first word is a name."""
+    """Split the arguments at `--`. Without names before one, only the first word is a name. The
+    same holds if `--` belongs to the command, as in `NAME echo -- hello`."""
     at = words.index(_SEPARATOR) if _SEPARATOR in words else 0
     words = [word for word in words if word != _SEPARATOR]
     if not words:
         raise CommandError("missing argument NAME", USAGE)
+    if 1 < at < len(words) and shutil.which(words[1]):
+        if not shutil.which(words[at]):
+            return words[:1], words[1:]
+        note(
+            f"warning: treating {words[1]!r} as a lock name and running {words[at]!r}; "
+            f"to run {words[1]!r} instead, put -- before it"
+        )
     return words[: at or 1], words[at or 1 :]
 
 
@@ -83,7 +92,8 @@ async def acquire(
     or on Ctrl-C. Without CMD, the token is printed as soon as the lock is acquired.
 
     With several names before --, all locks are acquired, in an order that cannot deadlock.
-    COORD_FENCING_TOKENS is a JSON object with the token of each."""
+    COORD_FENCING_TOKENS is a JSON object with the token of each. But if the second word is an
+    executable and the word after -- is not, CMD starts at the second word."""
     names, command = _names_and_command([name, *(command or ())])
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         options: dict[str, Any] = {"holder": this_process(), "ttl_ms": ttl_ms, "wait_ms": wait_ms}
