@@ -64,6 +64,7 @@ class BackupSchedule:
         self._log = structlog.get_logger("coord.backup")
         self._failures = 0
         self._retry_at = 0.0
+        self._done_at_failure = 0  # the last completed slot when this node last failed
         backend.backups.interval_ms = config.backup_interval_ms
 
     async def run(self) -> None:
@@ -75,8 +76,10 @@ class BackupSchedule:
     async def step(self) -> None:
         """Take the backup that is due on this node, if any, and report the outcome."""
         state, loop = self._backend.state, asyncio.get_running_loop()
+        if backups_of(state).slot_unix_ms != self._done_at_failure:
+            self._clear()  # some leader has completed a backup since
         if not self._backend.leadership.is_leader or state.ctx.on_hold:
-            self._clear()
+            self._reset_backoff()
         elif state.level < BACKUPS_LEVEL:
             if state.revision:  # a new cluster raises its level in a moment
                 self._report(_LEVEL_TOO_LOW)
@@ -84,7 +87,7 @@ class BackupSchedule:
             try:
                 await self._attempt()
             except NotLeaderError:
-                self._clear()
+                self._reset_backoff()
             except (BackupError, CallError, ReplicationError) as error:
                 self._failed(error.message if isinstance(error, CallError) else str(error))
             except Exception as error:  # the schedule must outlive a bug in a library
@@ -170,10 +173,14 @@ class BackupSchedule:
         activity, why = self._backend.backups, why[:_MAX_ERROR_CHARS]
         if why != activity.error:
             self._log.error("backup.failed", why=why)
+        self._done_at_failure = backups_of(self._backend.state).slot_unix_ms
         activity.error = why.encode(errors="backslashreplace").decode()
         activity.failed_unix_ms = self._wall_ns() // 1_000_000
 
     def _clear(self) -> None:
         activity = self._backend.backups
         activity.error, activity.failed_unix_ms = "", 0
+        self._reset_backoff()
+
+    def _reset_backoff(self) -> None:
         self._failures, self._retry_at = 0, 0.0

@@ -11,9 +11,13 @@ groups:
           summary: "The cluster has no leader and accepts no writes."
           runbook: docs/operations/alerts.md#coordnoleader
 
+      # This rule and CoordScrapeFailing read their own ALERTS series to outlast the six hours.
       - alert: CoordClusterUnreachable
         expr: |
-          group by (job) (max_over_time(coord_has_leader[6h]))
+          group by (job) (
+            max_over_time(coord_has_leader[6h])
+            or (up and on (job) max_over_time(ALERTS{alertname="CoordClusterUnreachable"}[6h]))
+          )
           unless group by (job) (coord_has_leader)
         for: 2m
         labels: {severity: critical}
@@ -30,7 +34,11 @@ groups:
           runbook: docs/operations/alerts.md#coordmemberdown
 
       - alert: CoordScrapeFailing
-        expr: up == 0 and on (job, instance) max_over_time(coord_has_leader[6h])
+        expr: |
+          up == 0 and on (job, instance) (
+            max_over_time(coord_has_leader[6h])
+            or max_over_time(ALERTS{alertname="CoordScrapeFailing"}[6h])
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -112,6 +120,20 @@ groups:
           summary: "Node {{ $labels.instance }} reports {{ $labels.alarm }}."
           runbook: docs/operations/alerts.md#coordnodealarm
 
+      - alert: CoordDiskFilling
+        expr: |
+          coord_disk_free_bytes < 2 ^ 30
+          or (
+            coord_disk_free_bytes
+            and predict_linear(coord_disk_free_bytes[6h], 86400) < 0
+            and coord_disk_free_bytes offset 1h
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is filling: {{ $value | humanize1024 }}B are free."
+          runbook: docs/operations/alerts.md#coorddiskfilling
+
       - alert: CoordQuotaNearlyFull
         expr: max by (job, resource) (coord_quota_used_bytes / coord_quota_limit_bytes) > 0.8
         for: 10m
@@ -132,7 +154,7 @@ groups:
           runbook: docs/operations/alerts.md#coordquotaexceeded
 
       - alert: CoordBackupFailing
-        expr: max by (job) (coord_alarm{alarm="BACKUP_FAILED"}) == 1
+        expr: max by (job) (max_over_time(coord_alarm{alarm="BACKUP_FAILED"}[3m])) == 1
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -331,3 +331,64 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 35m
         exp_samples: [{labels: '{alertname="CoordBackupOverdue"}', value: 1}]
+
+  - name: An outage alerts until it ends
+    interval: 1m
+    input_series:
+      - {series: 'coord_has_leader{job="c", instance="n1"}', values: 1 stale _x478 1x10}
+      - {series: 'up{job="c", instance="n1"}', values: 1 0x478 1x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7h
+        exp_samples:
+          - {labels: '{alertname="CoordClusterUnreachable"}', value: 1}
+          - {labels: '{alertname="CoordScrapeFailing"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 485m
+        exp_samples: []
+
+  - name: A retired cluster stops alerting
+    interval: 1m
+    input_series:
+      - {series: 'coord_has_leader{job="c", instance="n1"}', values: 1 stale}
+      - {series: 'up{job="c", instance="n1"}', values: 1 stale}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7h
+        exp_samples: []
+
+  - name: A leader's restart does not delay CoordBackupFailing
+    interval: 1m
+    input_series:
+      - {series: 'coord_alarm{job="c", instance="n1", alarm="BACKUP_FAILED"}', values: 1x8 0 1x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="CoordBackupFailing"}', value: 1}
+
+  - name: CoordDiskFilling fires on a trend
+    interval: 1m
+    input_series:
+      - {series: 'coord_disk_free_bytes{job="c", instance="n1"}', values: 50000000000-100000000x120}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="CoordDiskFilling"}', value: 1}
+
+  - name: CoordDiskFilling fires on little space
+    interval: 1m
+    input_series:
+      - {series: 'coord_disk_free_bytes{job="c", instance="n1"}', values: 500000000x20 50000000000x90}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="CoordDiskFilling"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 100m
+        exp_samples: []

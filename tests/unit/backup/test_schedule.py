@@ -118,6 +118,23 @@ async def test_a_failure_raises_an_alarm_until_a_retry_succeeds(node: Scheduled)
     assert not await node.problem()
 
 
+async def test_a_former_leader_keeps_its_alarm_until_a_backup_succeeds(
+    node: Scheduled, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def step_as_follower() -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(node.backend.leadership, "is_leader", False)
+            await node.schedule.step()
+
+    node.directory.touch()
+    await node.step(1)
+    await step_as_follower()
+    assert await node.problem()
+    await node.schedule._advance(backups_of(node.backend.state).series, HOUR_MS)  # the successor
+    await step_as_follower()
+    assert not await node.problem()
+
+
 async def test_a_backup_that_does_not_read_back_prunes_nothing(
     node: Scheduled, monkeypatch: pytest.MonkeyPatch
 ) -> None:
