@@ -18,7 +18,7 @@ x-node: &node
   ulimits:
     nofile: 65536
   depends_on:
-    init: {condition: service_completed_successfully}
+    node-files: {condition: service_completed_successfully}
   environment:
     COORD_DATA_DIR: /var/lib/coord/data
     COORD_HTTP_LISTEN: 0.0.0.0:7600
@@ -48,6 +48,41 @@ x-admin: &admin
   environment:
     COORD_CREDENTIALS: /etc/coord/cluster/admin.credentials
 
+# Copies the volume `config` to each node's own volume, without the CA key, credentials and other
+# nodes' files. It first renews the certificates if they are half a year old.
+x-distribute: &distribute |
+  cd /etc/coord
+  distribute() {
+    if [ -n "$$(find cluster/n[123]/tls/node.crt -mtime +180)" ]; then
+      coord init --dir cluster --renew || echo "certificate renewal failed" >&2
+    fi
+    for volume in /mnt/n1-config /mnt/n2-config /mnt/n3-config; do
+      node=$${volume##*/}
+      find . \( -name authority -o -name ca.key -o -name '*credentials' \
+        -o -type d -name 'n[0-9]*' ! -name "$${node%-config}" \) -prune -o -type f -print |
+      while read -r file; do
+        cmp -s "$$file" "$$volume/$$file" && continue
+        install -D -m 600 "$$file" "$$volume/$$file.$$0"
+        mv "$$volume/$$file.$$0" "$$volume/$$file"
+      done
+    done
+  }
+  trap 'kill $$!; exit 0' TERM
+  distribute
+  while [ "$$0" = hourly ]; do
+    sleep 3600 & wait $$!
+    distribute
+  done
+
+x-distributor: &distributor
+  <<: *container
+  network_mode: none
+  volumes:
+    - config:/etc/coord
+    - n1-config:/mnt/n1-config
+    - n2-config:/mnt/n2-config
+    - n3-config:/mnt/n3-config
+
 services:
   # Creates certificates and configuration files on the first start, and changes nothing later.
   init:
@@ -57,21 +92,35 @@ services:
     command: coord init --dir /etc/coord/cluster --nodes n1=n1,n2=n2,n3=n3
     volumes: ["config:/etc/coord"]
 
+  node-files:
+    <<: *distributor
+    depends_on:
+      init: {condition: service_completed_successfully}
+    command: [sh, -ec, *distribute, once]
+
+  # Nodes cannot renew their own certificates, because they lack the CA key.
+  certificates:
+    <<: *distributor
+    restart: unless-stopped
+    depends_on:
+      node-files: {condition: service_completed_successfully}
+    command: [sh, -ec, *distribute, hourly]
+
   n1:
     <<: *node
     command: coord serve --config /etc/coord/cluster/n1/coord.toml
     ports: ["127.0.0.1:7400:7400", "127.0.0.1:7600:7600"]
-    volumes: ["n1:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
+    volumes: ["n1:/var/lib/coord", "n1-config:/etc/coord:ro", "backups:/var/backups/coord"]
   n2:
     <<: *node
     command: coord serve --config /etc/coord/cluster/n2/coord.toml
     ports: ["127.0.0.1:7401:7400", "127.0.0.1:7601:7600"]
-    volumes: ["n2:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
+    volumes: ["n2:/var/lib/coord", "n2-config:/etc/coord:ro", "backups:/var/backups/coord"]
   n3:
     <<: *node
     command: coord serve --config /etc/coord/cluster/n3/coord.toml
     ports: ["127.0.0.1:7402:7400", "127.0.0.1:7602:7600"]
-    volumes: ["n3:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
+    volumes: ["n3:/var/lib/coord", "n3-config:/etc/coord:ro", "backups:/var/backups/coord"]
 
   # Gives the worker its own user and token, unless it has working ones.
   worker-credentials:
@@ -140,3 +189,6 @@ volumes:
   n1:
   n2:
   n3:
+  n1-config:
+  n2-config:
+  n3-config:

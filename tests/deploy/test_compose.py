@@ -131,6 +131,35 @@ def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(
         assert all(one["host_ip"] == "127.0.0.1" for one in service.get("ports", ()))
 
 
+@pytest.mark.slow
+async def test_a_node_gets_only_its_own_files_and_renewed_certificates(
+    compose: Compose, tmp_path: Path
+) -> None:
+    async def run(name: str) -> None:
+        command = [word.replace("$$", "$") for word in compose.services[name]["command"]]
+        await compose.docker("compose", "run", "--rm", "--no-deps", name, *command)
+
+    await run("init")
+    (tmp_path / "config/backup.key").write_text("added by the operator")
+    await run("node-files")
+    copy = tmp_path / "n2-config/cluster/n2/tls/node.crt"
+    first = copy.read_bytes()
+    os.utime(tmp_path / "config/cluster/n2/tls/node.crt", (0, 0))
+    await run("node-files")
+    assert copy.read_bytes() != first
+    for node in NODES:
+        mounts = {one["source"]: one.get("read_only") for one in compose.services[node]["volumes"]}
+        assert mounts == {node: None, "backups": None, f"{node}-config": True}
+        volume = tmp_path / f"{node}-config"
+        files = {str(one.relative_to(volume)) for one in volume.rglob("*") if one.is_file()}
+        own = ("coord.toml", "tls/ca.crt", "tls/node.crt", "tls/node.key")
+        assert files == {
+            "backup.key",
+            "cluster/cluster.json",
+            *(f"cluster/{node}/{n}" for n in own),
+        }
+
+
 @pytest.mark.long
 async def test_the_guide_starts_a_working_cluster(compose: Compose) -> None:
     script = PAGE.block("task submit").replace("coord doctor", "coord status")
