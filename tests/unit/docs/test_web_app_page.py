@@ -22,7 +22,10 @@ BROWSER = """
 const element = { textContent: "" }, listeners = {}, sessionStorage = {}, requests = [];
 const document = { getElementById: () => element };
 const fetch = async (url) => (requests.push(url), { json: async () => ({ id: "t1" }) });
+const setTimeout = (callback) => callback();
 class EventSource {
+  static CLOSED = 2;
+  readyState = 2;
   constructor(url) { requests.push(url); }
   addEventListener(name, listener) { listeners[name] = listener; }
   close() { requests.push("closed"); }
@@ -54,7 +57,14 @@ async def request(project, method, path, body="", *, leave_after=None, **headers
             incoming.put_nowait({"type": "http.disconnect"})
 
     pairs = [(name.replace("_", "-").encode(), value.encode()) for name, value in headers.items()]
-    scope = {"type": "http", "method": method, "path": path, "headers": pairs, "query_string": b""}
+    path, _, query = path.partition("?")
+    scope = {
+        "type": "http",
+        "method": method,
+        "path": path,
+        "headers": pairs,
+        "query_string": query.encode(),
+    }
     await project.load("web.py").app(scope, incoming.get, send)
     return sent[0]["status"], b"".join(message["body"] for message in sent[1:]).decode()
 
@@ -103,6 +113,8 @@ async def test_a_browser_that_reconnects_gets_each_word_once(project):
     after = await events_of(project, run, last_event_id=before[-1]["id"])
     assert (chunks(before), chunks(after)) == ("You asked: ", f"{QUESTION} ")
     assert after[-1] == {"event": "end", "data": json.dumps(ANSWER)}
+    _, reopened = await request(project, "GET", f"/runs/{run}/events?after={before[-1]['id']}")
+    assert reopened.startswith(f"id: {after[0]['id']}\n")
     assert await events_of(project, run, last_event_id="junk") == before + after
 
 
@@ -130,10 +142,14 @@ async def test_only_the_owner_can_follow_a_run(project):
 async def test_the_script_of_the_page_shows_the_events(project):
     _, html = await request(project, "GET", "/")
     script = re.search(r"<script.*?>(.*)</script>", html, re.DOTALL)[1]
-    events = json.dumps(await events_with_a_crash(project))
+    *sent, end = [
+        one | {"lastEventId": one.get("id")} for one in await events_with_a_crash(project)
+    ]
+    events = json.dumps([*sent, {"event": "error"}, end])  # a proxy's 502
     program = BROWSER.replace("SCRIPT", script).replace("EVENTS", events)
     command = ["node", "--input-type=module", "--experimental-global-webcrypto", "-e", program]
     seen = json.loads(subprocess.check_output(command))  # noqa: ASYNC221 - virtual time must stop
-    assert seen["requests"] == ["/runs", "/runs/t1/events", "closed"]
+    reopened = f"/runs/t1/events?after={sent[-1]['id']}"
+    assert seen["requests"] == ["/runs", "/runs/t1/events", reopened, "closed"]
     assert seen["texts"][2:5] == ["You asked: Why ", "", "You "]
     assert seen["texts"][-1] == ANSWER
