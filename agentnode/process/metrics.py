@@ -1,14 +1,16 @@
-"""A worker's Prometheus metrics.
+"""A worker's Prometheus metrics, and its probes `/healthz` and `/readyz`.
 
-They are in prometheus_client's default registry, so the same port also serves the metrics that
+The metrics are in prometheus_client's default registry, so the same port also serves those that
 handlers define. A thread answers scrapes, even while a handler blocks the event loop."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
+from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
-from prometheus_client.exposition import start_http_server
+from prometheus_client.exposition import make_wsgi_app, start_http_server
 
 from agentnode.base.held import HeldTask
 from agentnode.worker.settlement import Ending
@@ -35,6 +37,8 @@ class WorkerMetrics:
 
     def __init__(self, slots: int, registry: CollectorRegistry = REGISTRY) -> None:
         self._registry = registry
+        self._scrape: WSGIApplication = make_wsgi_app(registry)
+        self._worker: Worker | None = None
         self._types: set[tuple[str, str]] = set()
         self._gauge("slots", "The slots of this process.").set(slots)
         self._busy = self._gauge("busy_slots", "Slots that tasks occupy.")
@@ -57,10 +61,20 @@ class WorkerMetrics:
 
     def serve(self, host: str, port: int) -> None:
         """Answer scrapes until the process exits. Raises OSError."""
-        start_http_server(port, host, self._registry)
+        server, _ = start_http_server(port, host, self._registry)
+        server.set_app(self._respond)
+
+    def _respond(self, request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
+        path = request["PATH_INFO"]
+        if path not in ("/healthz", "/readyz"):
+            return self._scrape(request, start)
+        is_ok = path == "/healthz" or (self._worker is not None and self._worker.is_connected)
+        start("200 OK" if is_ok else "503 Service Unavailable", [("Content-Type", "text/plain")])
+        return [b"ok\n" if is_ok else b"not connected\n"]
 
     def observe(self, worker: Worker) -> None:
         """Report this worker's slots and attempts."""
+        self._worker = worker
         self._busy.set_function(lambda: worker.running)
         self._stuck.set_function(lambda: worker.stuck)
         self._connected.set_function(lambda: worker.is_connected)

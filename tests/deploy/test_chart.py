@@ -7,6 +7,7 @@ import datetime as dt
 import json
 import os
 import re
+import shutil
 import ssl
 import subprocess
 import time
@@ -28,6 +29,7 @@ from ruamel.yaml import YAML
 from coord.node.config import load_config
 from coord.security.authority import Authority
 from coord.security.credentials import load_credentials, save_credentials
+from scripts.lib import gen_chart_schema
 from tests.support.containers import ROOT, output_of, run_script, stop_all, tool
 from tests.support.doctor import findings_of, has
 from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
@@ -104,11 +106,54 @@ def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
         ("backup.destination=/backups", "backup.destination must be"),
         ("tls.mode=cert-manager", "tls.issuerRef.name is required"),
         ("replica=5", "replica"),
+        ("config.log_levl=debug", "log_levl"),
+        ("config.log_level=verbose", "log_level"),
+        ("config.snapshot_bytes=1Gi", "snapshot_bytes"),
+        ("config.heartbeat_interval_ms=200", "three times"),
     ],
 )
 def test_unusable_values_are_refused(setting: str, error: str) -> None:
     with pytest.raises(AssertionError, match=f"(?s)Error: .*{error}"):
         render(*REQUIRED, "--set-string", setting)
+
+
+def test_the_schema_has_every_setting() -> None:
+    stored = gen_chart_schema.PATH.read_text()
+    assert stored == gen_chart_schema.schema(), "run python -m scripts.lib.gen_chart_schema"
+
+
+def test_new_settings_leave_the_config_map_of_running_pods_alone(tmp_path: Path) -> None:
+    old = only(render(*REQUIRED), "ConfigMap")
+    old["metadata"]["annotations"] = {"meta.helm.sh/release-name": "coord"}
+    # Without an API server, a file stands in for the result of `lookup`.
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    (chart / "live.json").write_text(json.dumps({"items": [old, {"metadata": {"name": "other"}}]}))
+    file = chart / "templates/configmap.yaml"
+    file.write_text(re.sub(r"lookup [^)]*", '.Files.Get "live.json" | fromJson', file.read_text()))
+    change = ("--set-string", "config.pipeline=4,config.reflection=True")
+    found = list(YAML(typ="safe").load_all(helm("template", "coord", chart, *REQUIRED, *change)))
+    maps = {one["metadata"]["name"]: one["data"] for one in found if one["kind"] == "ConfigMap"}
+    assert maps.pop(old["metadata"]["name"]) == old["data"]
+    volume = only(found, "StatefulSet")["spec"]["template"]["spec"]["volumes"][0]
+    assert list(maps) == [volume["configMap"]["name"]]
+
+
+def test_network_policies_admit_only_named_sources(tmp_path: Path) -> None:
+    options = ("--set", "web.enabled=true", *values_from("networkPolicy:", tmp_path))
+    found = render(*REQUIRED, *WORKER, *options)
+    rules = {
+        one["metadata"]["name"]: one["spec"]["ingress"] or []
+        for one in found
+        if one["kind"] == "NetworkPolicy"
+    }
+    assert {name: [one["ports"][0]["port"] for one in some] for name, some in rules.items()} == {
+        "coord-node": ["peer", "client", "client", "http"],
+        "coord-worker": ["metrics"],
+        "coord-web": [],
+    }
+    assert all(one["from"] for some in rules.values() for one in some)
+    nodes = only(found, "StatefulSet")["spec"]["selector"]
+    assert rules["coord-node"][0]["from"] == [{"podSelector": nodes}]
 
 
 @pytest.fixture
@@ -146,6 +191,10 @@ async def install(kubernetes: Kubernetes) -> Shell:
 @pytest.mark.slow
 async def test_the_guide_installs_a_working_cluster(kubernetes: Kubernetes) -> None:
     await install(kubernetes)
+    (worker,) = only(kubernetes.manifests, "Deployment")["spec"]["template"]["spec"]["containers"]
+    for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
+        path = worker[probe]["httpGet"]["path"]
+        await kubernetes.pods["worker"].until_probe(kubernetes.ports["worker"][7800], path)
     found = await findings_of(f"127.0.0.1:{kubernetes.ports['coord-1'][7400]}")
     assert has(found, "ok quorum"), found
     assert has(found, "ok certificates"), found

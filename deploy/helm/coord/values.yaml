@@ -84,6 +84,8 @@ worker:
   slots: 8
   # How long running tasks may take to finish when a pod stops.
   drainSeconds: 30
+  # Restarts a worker that needs over 30 minutes to start, or does not respond for 5 minutes.
+  probes: true
   # Required with TLS: a Secret whose entry `credentials` is from `coord token create --out`.
   credentialsSecret: ""
   # Further options of `agentnode run`.
@@ -118,3 +120,13 @@ podMonitor:
   interval: 15s
   # The labels by which your Prometheus selects PodMonitors.
   labels: {}
+
+# Admits only this release's pods and the sources below, each a `from` list of a NetworkPolicy.
+networkPolicy:
+  enabled: false
+  # To the nodes' client port.
+  clients: []
+  # To the metrics of nodes and workers.
+  monitoring: []
+  # To `coord web`.
+  web: []

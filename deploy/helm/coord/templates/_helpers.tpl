@@ -55,8 +55,22 @@ app.kubernetes.io/component: {{ last . }}
 {{- end }}
 {{- end }}
 {{- end }}
+{{- $settings = mergeOverwrite $settings .Values.config }}
+{{- $timeout := int ($settings.election_timeout_ms | default 600) }}
+{{- $heartbeat := max ($settings.heartbeat_interval_ms | default 50) ($settings.idle_heartbeat_interval_ms | default 0) }}
+{{- if ge (mul 3 $heartbeat) $timeout }}
+{{- fail "config.election_timeout_ms must be more than three times each heartbeat interval" }}
+{{- end }}
+{{- if gt (int $settings.leader_lease_ms) $timeout }}
+{{- fail "config.leader_lease_ms must not exceed config.election_timeout_ms" }}
+{{- end }}
 {{- /* Unlike toToml, toJson keeps whole numbers whole. Its scalars and lists are valid TOML. */}}
-{{- range $name, $value := mergeOverwrite $settings .Values.config }}
+{{- range $name, $value := $settings }}
 {{ $name }} = {{ toJson $value }}
 {{- end }}
+{{- end }}
+
+{{/* Each configuration has its own ConfigMap, so only updated pods see a change. */}}
+{{- define "coord.configName" -}}
+{{ .Release.Name }}-{{ include "coord.config" . | sha256sum | trunc 10 }}
 {{- end }}

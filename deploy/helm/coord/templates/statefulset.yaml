@@ -98,7 +98,7 @@ spec:
             {{- end }}
       volumes:
         - name: config
-          configMap: {name: {{ .Release.Name | quote }}}
+          configMap: {name: {{ include "coord.configName" . | quote }}}
         - name: tmp
           emptyDir: {}
         {{- if $tls }}

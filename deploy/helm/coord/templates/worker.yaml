@@ -11,7 +11,7 @@ spec:
   {{- if not (kindIs "invalid" $worker.replicas) }}
   replicas: {{ $worker.replicas }}
   {{- end }}
-  # Workers have no probe. This stops a rollout whose workers crash at startup.
+  # Stops a rollout whose workers crash soon after they connect.
   minReadySeconds: 15
   selector:
     matchLabels: {{- include "coord.selector" (list . "worker") | nindent 6 }}
@@ -50,6 +50,24 @@ spec:
           envFrom: {{- toYaml $worker.envFrom | nindent 12 }}
           ports:
             - {name: metrics, containerPort: 7800}
+          {{- if and (dig "probes" true $worker) (not (contains "--metrics-listen" (join " " $worker.args))) }}
+          # The port opens after the agent's module is imported, which may load a model.
+          startupProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 360
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # Independent of the nodes, so that an outage does not kill running tasks.
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 15
+            timeoutSeconds: 10
+            failureThreshold: 20
+          {{- end }}
           resources: {{- toYaml $worker.resources | nindent 12 }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
