@@ -218,7 +218,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.CreateBackupRequest.max_stale_ms": "With `stale`: fail with TOO_STALE if the state may be older; absent = any age.",
     "coord.v1.CreateBackupRequest.skip_missing_values": "Omit the values of which no reachable node has an intact copy, instead of failing.",
     "coord.v1.CreateBackupRequest.stale": "Copy this node's state without asking a majority whether it is current.",
-    "coord.v1.CreateTokenRequest.login": "The token was obtained with a password, and is revoked when the password changes.",
+    "coord.v1.CreateTokenRequest.login": "The token was obtained with a password, and is revoked when the password changes. If no other field is set, the request renews the caller's etcd login.",
     "coord.v1.CreateTokenRequest.node_id": "Creates a single-use join token for this node.",
     "coord.v1.CreateTokenRequest.note": "A free-form description.",
     "coord.v1.CreateTokenRequest.roles": "Roles that further restrict the token; empty = all of the user's permissions.",

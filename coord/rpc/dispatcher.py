@@ -94,6 +94,7 @@ class Dispatcher(grpc.GenericRpcHandler):
         self._node_id = node_id
         self.room = AnswerRoom()
         self.counts = CallCounts()
+        self.on_etcd_call: Callable[[Call], None] = lambda call: None  # after authentication
         self._interceptors = tuple(interceptors)
         self._open = Shares(MAX_OPEN_CALLS)
         self._rates = (
@@ -155,6 +156,8 @@ class Dispatcher(grpc.GenericRpcHandler):
         call.path = path
         found = self._authenticate(call)
         call.caller = found if isinstance(found, Caller) else await found
+        if path.startswith(_ETCD_PATHS):
+            self.on_etcd_call(call)
         if self._interceptors:
             await self._intercept(path, call)
         return call.caller
@@ -227,6 +230,8 @@ class Dispatcher(grpc.GenericRpcHandler):
         if not call.on_stream:
             found = self._authenticate(call, public=method.public)
             call.caller = found if isinstance(found, Caller) else await found
+        if method.path.startswith(_ETCD_PATHS):
+            self.on_etcd_call(call)
         if self._debug:
             size, forwarded = len(call.raw), call.forwarded
             self._log.debug("call", method=method.path, bytes=size, forwarded=forwarded)

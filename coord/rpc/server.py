@@ -40,6 +40,7 @@ from coord.rpc.etcd.kv import EtcdKvService
 from coord.rpc.etcd.leases import EtcdLeaseService, KeepAliveStreams
 from coord.rpc.etcd.locks import EtcdLockService
 from coord.rpc.etcd.observers import ObserveStreams
+from coord.rpc.etcd.renewal import LoginRenewal
 from coord.rpc.etcd.watch.service import WatchStreams
 from coord.rpc.forwarding import Forwarder, NodeChannels
 from coord.rpc.health import Health
@@ -242,6 +243,7 @@ class RpcServer:
         self._services = [make(self.backend) for make in services]
         self._methods = method_table(self.backend, self._services)
         self._dispatcher.add(self._methods.values())
+        self._dispatcher.on_etcd_call = LoginRenewal(self.backend, self._dispatcher).on_call
         self.streams = [make(self.backend, self._dispatcher) for make in streams]
         self._stream_hosts = [
             StreamHost(one, self.answers, self._dispatcher.authenticate_stream, self._callers)

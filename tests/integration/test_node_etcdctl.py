@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 from base64 import b64decode
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -117,10 +118,19 @@ async def test_watches_leases_and_status() -> None:
         await use_watches_and_leases(f"--endpoints={node.address}")
 
 
+async def test_the_alarm_list_shows_a_full_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with local_node() as node:
+        assert (await etcdctl(node, "alarm", "list"))[:2] == (0, "")
+        assert (await etcdctl(node, "endpoint", "health"))[0] == 0
+        full = replace(node.replicator.status(), alarms=("DISK_FULL",))
+        monkeypatch.setattr(node.replicator, "status", lambda: full)
+        assert "alarm:NOSPACE" in (await etcdctl(node, "alarm", "list"))[1]
+        assert "Unimplemented" in (await etcdctl(node, "alarm", "disarm"))[2]
+
+
 async def test_what_is_not_served_says_so() -> None:
     async with local_node() as node:
         for command in (
-            ("alarm", "list"),
             ("defrag",),
             ("user", "list"),
             ("member", "remove", "1"),

@@ -244,6 +244,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "v3electionpb.Election/Resign": ("worker", {"leader": {"key": b"e/1"}}),
     "v3electionpb.Election/Leader": ("reader", {"name": b"e"}),
     "etcdserverpb.Cluster/MemberList": (KNOWN, {}),
+    "etcdserverpb.Maintenance/Alarm": (KNOWN, {}),
     "etcdserverpb.Maintenance/Status": (KNOWN, {}),
 }
 SECRETS: Final = {

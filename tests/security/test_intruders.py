@@ -43,6 +43,7 @@ NO_RIGHT_NEEDED: Final = {
     "/coord.v1.Auth/Join",  # takes a secret: see test_join.py
     "/etcdserverpb.Auth/Authenticate",
     "/etcdserverpb.Cluster/MemberList",
+    "/etcdserverpb.Maintenance/Alarm",
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Lease/LeaseGrant",  # names no key: see test_watch_access.py
 }

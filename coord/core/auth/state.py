@@ -195,6 +195,13 @@ class AuthTables:
         if is_lasting(token):
             self.lasting_tokens[token.user] = self.lasting_tokens.get(token.user, 0) + 1
 
+    def extend_token(self, serial: int, until_wall_ms: int) -> Token:
+        """Keep an expiring token valid until at least this time."""
+        token = self.tokens.edit(serial)
+        token.expires_wall_ms = max(token.expires_wall_ms, until_wall_ms)
+        self.grants.pop(Principal(TOKEN, token.token_id), None)
+        return token
+
     def remove_token(self, serial: int) -> Token:
         """Remove a token. One that stands in the settings of a node stays known as revoked."""
         token = self.tokens.remove(serial)

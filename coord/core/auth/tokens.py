@@ -52,13 +52,17 @@ _MAX_SERIAL: Final = 40  # digits: 20 bytes, by RFC 5280
 _CERTIFICATE_MS: Final = 3_660 * 86_400_000  # how long a revocation holds if nobody says it
 _LINEAGE_LEVEL: Final = 7  # from which on tokens know their makers, and those of tasks are confined
 _DEFAULT_MS: Final = {TokenKind.LOGIN: 12 * 3_600_000, TokenKind.JOIN: 3_600_000}
+RENEWAL_LEVEL: Final = 9
+SLIDING_NOTE: Final = "etcd login"  # marks the logins that are renewed while in use
+SLIDING_TTL_MS: Final = 360_000
 TOKEN_US: Final = 5  # the cost of ending one token
 
 
 @dataclass(slots=True)
 class CreateToken:
     """Make a token valid. An empty `user` is the caller; `roles` narrow what the user may do.
-    `node_id` makes it a join token, and `task_id` one that ends with that lease of the task."""
+    `node_id` makes it a join token, and `task_id` one that ends with that lease of the task.
+    With only `login` set, the command renews the caller's sliding token."""
 
     secret_hash: bytes
     user: str = ""
@@ -84,11 +88,30 @@ def _of_token(command: CreateToken) -> str:
 
 
 def _is_audited(command: CreateToken) -> bool:
-    """Return False for the tokens of tasks, which are too many for the audit log."""
-    return not command.task_id
+    """Return False for task tokens and renewals, which are too many for the audit log."""
+    return not command.task_id and not _is_renewal(command)
+
+
+def _is_renewal(command: CreateToken) -> bool:
+    return command == CreateToken(b"", login=True)
+
+
+def is_sliding(token: Token) -> bool:
+    """Return whether using this token extends its life."""
+    return token.kind is TokenKind.LOGIN and token.note == SLIDING_NOTE
+
+
+def _renew(ctx: Context, tables: AuthTables, caller: Grants | None) -> Rejected | TokenCreated:
+    if caller is None or caller.token is None or not is_sliding(caller.token):
+        return invalid("secret_hash", "secret_hash is required, except to renew an etcd login")
+    token = tables.extend_token(caller.token.serial, ctx.wall_ms + SLIDING_TTL_MS)
+    arm_token(ctx, token)
+    return TokenCreated(token.token_id, token.expires_wall_ms, ctx.next_revision())
 
 
 def _validate_create(command: CreateToken, level: int) -> Rejected | None:
+    if level >= RENEWAL_LEVEL and _is_renewal(command):
+        return None
     if bool(command.task_id) + bool(command.node_id) + command.login > 1:
         return invalid("task_id", "a token is for one of: a login, a task, a node")
     if command.node_id and (command.user or command.roles):
@@ -121,6 +144,8 @@ def _create_token(
 ) -> Rejected | TokenCreated:
     """Make a token valid. A repeat gets the same reply."""
     caller = caller_in(ctx)
+    if _is_renewal(command):
+        return _renew(ctx, tables, caller)
     user = command.user or ("" if caller is None or command.node_id else caller.user)
     refused = _check_right(ctx, caller, command, user)
     if refused is not None:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
 from coord.core.auth.queries import guarded
+from coord.core.auth.tokens import SLIDING_NOTE, SLIDING_TTL_MS
 from coord.pb import auth_pb2
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.rpc.call import Call, Method
@@ -14,8 +14,6 @@ from coord.rpc.services.auth import log_in
 from coord.rpc.services.context import Backend
 from coord.runtime.errors import CallError, Code
 from coord.security.tokens import TokenKind, new_token
-
-_TTL_MS: Final = 300_000  # as in etcd; its clients log in again by themselves
 
 
 class EtcdAuthService:
@@ -48,9 +46,9 @@ class EtcdAuthService:
             user=request.name,
             password=request.password,
             secret_hash=token.secret_hash,
-            ttl_ms=_TTL_MS,
+            ttl_ms=SLIDING_TTL_MS,
         )
-        await log_in(backend, call, login)
+        await log_in(backend, call, login, SLIDING_NOTE)
         backend.encoder.at(backend.leadership.term, backend.state.revision)
         return pb.AuthenticateResponse(
             header=backend.encoder.etcd_header(backend.state.revision), token=token.text

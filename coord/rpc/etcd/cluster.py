@@ -1,4 +1,4 @@
-"""etcdserverpb.Cluster/MemberList and etcdserverpb.Maintenance/Status, as this node sees them."""
+"""etcd's member list, status and alarms, as this node sees them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from coord.rpc.call import Call, Method, Route
 from coord.rpc.etcd.streams import NO_LEADER, header_of
 from coord.rpc.needs import ANYBODY
 from coord.rpc.services.context import Backend, numeric_id
-from coord.runtime.errors import CallError
+from coord.runtime.errors import CallError, unimplemented
 
 ETCD_VERSION: Final = "3.5.13"
 """The release of etcd whose API is served. Clients choose features by it: this is the first one
@@ -20,7 +20,7 @@ whose requested progress notices never overtake events."""
 
 
 class EtcdClusterService:
-    """The methods MemberList and Status."""
+    """The methods MemberList, Status and Alarm."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -31,6 +31,7 @@ class EtcdClusterService:
             "/etcdserverpb.Cluster/MemberList", self.member_list, needs=ANYBODY, local_if=_is_local
         )
         yield Method("/etcdserverpb.Maintenance/Status", self.status, Route.HERE, needs=ANYBODY)
+        yield Method("/etcdserverpb.Maintenance/Alarm", self.alarm, Route.HERE, needs=ANYBODY)
 
     async def member_list(self, call: Call) -> bytes:
         """Return the members, with the addresses that they advertise."""
@@ -66,6 +67,18 @@ class EtcdClusterService:
             errors=[*([] if status.leader_id else [NO_LEADER]), *status.alarms],
             isLearner=status.role is Role.LEARNER,
         ).SerializeToString()
+
+    async def alarm(self, call: Call) -> bytes:
+        """Report NOSPACE if this node's disk or a quota is full. The alarm ends with its cause."""
+        backend, request = self._backend, call.parse(pb.AlarmRequest)
+        if request.action != pb.AlarmRequest.GET:
+            raise unimplemented(f"{call.path} with an action other than GET")
+        status, response = backend.replicator.status(), pb.AlarmResponse(header=header_of(backend))
+        quotas = backend.quota.usage(backend.state, status.members)
+        is_full = "DISK_FULL" in status.alarms or any(one.alarm for one in quotas)
+        if is_full and request.alarm in (pb.NONE, pb.NOSPACE):
+            response.alarms.add(memberID=response.header.member_id, alarm=pb.NOSPACE)
+        return response.SerializeToString()
 
 
 def _is_local(call: Call) -> bool:

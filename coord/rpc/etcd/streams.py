@@ -27,13 +27,14 @@ def header_of(backend: Backend, revision: int | None = None) -> pb.ResponseHeade
 
 
 class EtcdStream(Stream):
-    """An open stream of etcd's API. Raises CallError if it requires a leader and there is none."""
+    """An open stream of etcd's API. Raises CallError if it requires a leader and the node has
+    lost contact with it. During an election, a new stream waits like an open one."""
 
     def __init__(self, backend: Backend, handle: StreamHandle) -> None:
         self.backend = backend
         self.handle = handle
         self.requires_leader = handle.context.metadata.get("hasleader") == "true"
-        if self.requires_leader and backend.leadership.leader_id is None:
+        if self.requires_leader and backend.leadership.leader_id is None and _is_cut_off(backend):
             raise _no_leader()
         self._expiry = self._end_with_login()
 
@@ -45,8 +46,14 @@ class EtcdStream(Stream):
         if token is None or token.kind is not TokenKind.LOGIN or not token.expires_wall_ms:
             return None
         left_s = (token.expires_wall_ms - self.backend.clock.wall_ms()) / 1_000
+        return asyncio.get_running_loop().call_later(left_s, self._expire, token.expires_wall_ms)
+
+    def _expire(self, wall_ms: int) -> None:
+        if valid_grants(self.backend.state, self.handle.caller.principal, wall_ms) is not None:
+            self._expiry = self._end_with_login()  # the token was renewed
+            return
         expired = CallError(Code.UNAVAILABLE, "UNAUTHENTICATED", "etcdserver: invalid auth token")
-        return asyncio.get_running_loop().call_later(left_s, self.handle.fail, expired)
+        self.handle.fail(expired)
 
     def leave(self) -> None:
         self.handle.fail(errors.shutting_down())
@@ -91,8 +98,7 @@ class EtcdStreams(StreamService[AnyStream]):
     def tick(self) -> None:
         """End the streams that require a leader, if this node has had none for a while."""
         backend = self.backend
-        is_cut_off = (backend.replicator.age_ms() or 0) > _CUT_OFF_MS
-        if backend.leadership.leader_id is not None and not is_cut_off:
+        if backend.leadership.leader_id is not None and not _is_cut_off(backend):
             self._leaderless_ticks = 0
             return
         self._leaderless_ticks += 1
@@ -108,6 +114,10 @@ class EtcdStreams(StreamService[AnyStream]):
             self.tick()
         else:
             self._leaderless_ticks = 0
+
+
+def _is_cut_off(backend: Backend) -> bool:
+    return (backend.replicator.age_ms() or 0) > _CUT_OFF_MS
 
 
 def _no_leader() -> CallError:

@@ -142,7 +142,7 @@ class AuthService:
         )
 
 
-async def log_in(backend: Backend, call: Call, request: pb.LoginRequest) -> bytes:
+async def log_in(backend: Backend, call: Call, request: pb.LoginRequest, note: str = "") -> bytes:
     """Make a token valid for a user that knows its password. Return a `CreateTokenResponse`. The
     password goes no further than this."""
     state = await backend.newest()
@@ -157,7 +157,11 @@ async def log_in(backend: Backend, call: Call, request: pb.LoginRequest) -> byte
         raise error
     granted = call.with_request(
         pb.CreateTokenRequest(
-            secret_hash=request.secret_hash, user=request.user, ttl_ms=request.ttl_ms, login=True
+            secret_hash=request.secret_hash,
+            user=request.user,
+            ttl_ms=request.ttl_ms,
+            note=note,
+            login=True,
         )
     )
     principal = by_password(request.user, user.password_revision)

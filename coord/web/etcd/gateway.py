@@ -59,6 +59,7 @@ METHODS: Final = {
     "kv/lease/timetolive": ("/etcdserverpb.Lease/LeaseTimeToLive", Kind.READ),
     "kv/lease/leases": ("/etcdserverpb.Lease/LeaseLeases", Kind.READ),
     "cluster/member/list": ("/etcdserverpb.Cluster/MemberList", Kind.READ),
+    "maintenance/alarm": ("/etcdserverpb.Maintenance/Alarm", Kind.READ),
     "maintenance/status": ("/etcdserverpb.Maintenance/Status", Kind.READ),
     "auth/authenticate": ("/etcdserverpb.Auth/Authenticate", Kind.LOGIN),
     "lock/lock": ("/v3lockpb.Lock/Lock", Kind.WAIT),

@@ -188,6 +188,14 @@ async def test_only_hasleader_ends_a_stream_without_a_leader(world: World) -> No
     world.node.replicator.set_role(Role.LEADER)
 
 
+async def test_a_stream_that_opens_during_an_election_waits_for_it(world: World) -> None:
+    world.node.replicator.set_role(Role.FOLLOWER)
+    strict = RawWatch(world.node.stubs.channel, (("hasleader", "true"),))
+    assert (await strict.create(key=b"k")).created
+    world.node.replicator.set_role(Role.LEADER)
+    assert (await strict.sync()).watch_id == -1
+
+
 async def test_the_index_finds_every_range_and_forgets_it() -> None:
     keys = [b"\0", b"a", b"a\0", b"aa", b"ab", b"a\xff", b"b", b"ba", b"\xff"]
     machine, watchers = new_machine(), list[Any]()
