@@ -7,6 +7,7 @@ Methods raise sqlite3.Error, or DamagedError."""
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -24,6 +25,7 @@ from coord.history.terms import erasure_query, error_terms
 _FORMAT: Final = 2
 _PAGE_BYTES: Final = 4_096
 _ROWS_AT_ONCE: Final = 200
+_RESERVE_BYTES: Final = 64 * 1024 * 1024
 _MAX_COPIED_IN_MEMORY: Final = 128 * 1024 * 1024
 _SETTINGS: Final = f"""
     PRAGMA locking_mode = EXCLUSIVE;
@@ -77,6 +79,7 @@ class Segment:
 
     def __init__(self, path: Path | None, *, create: bool) -> None:
         self.size_bytes = 0
+        self._path = path
         if path is not None and create:
             path.touch(0o600)
         # A cached statement would keep copies of the rows that it was last given.
@@ -219,12 +222,18 @@ class Segment:
 
     def compact(self) -> None:
         """Rewrite the database. Deleting a row overwrites it, but not the copies that SQLite left
-        behind when it moved the row between pages."""
-        self.seal()
+        behind when it moved the row between pages. Raises OSError if the disk would fill up."""
+        needed = 2 * self.size_bytes + _RESERVE_BYTES  # for a temporary copy, and SQLite's log
+        if self._path is not None and shutil.disk_usage(self._path).free < needed:
+            raise OSError(f"rewriting {self._path} needs {needed >> 20:,} MiB of free disk space")
         place = "FILE" if self.size_bytes > _MAX_COPIED_IN_MEMORY else "MEMORY"
-        self._db.executescript(f"PRAGMA temp_store = {place}; VACUUM; PRAGMA temp_store = MEMORY")
-        self._measure()
-        self.sync()
+        try:
+            self.seal()
+            self._db.executescript(f"PRAGMA temp_store = {place}; VACUUM")
+            self._measure()
+        finally:
+            self._db.execute("PRAGMA temp_store = MEMORY")
+            self.sync()  # after a failure, the log would keep the disk full
 
     def _erase_from_block(self, first: int, index: int) -> None:
         query = "SELECT head, body FROM records WHERE revision = ?"

@@ -24,15 +24,17 @@ from coord.values.port import ValueStore
 from coord.wal.errors import SyncFailedError
 
 _POLL_S: Final = 0.05
-_RETRY_S: Final = 5.0
-_REST: Final = 10.0  # after a wipe, in times its duration; only `coord erase` cuts this short
+_FIRST_PAUSE_S: Final = 5.0
+_MAX_PAUSE_S: Final = 3_600.0
+_REST: Final = 10.0  # the shortest pause after a wipe, as a multiple of its duration
 
 log = structlog.get_logger("coord.node")
 
 
 class Wiper(Part):
     """`wipe_replica(with_log)` starts to replace the snapshots and the log, and returns a function
-    that reports whether it has finished. `marker` is the file with the completed revision."""
+    that reports whether it has finished. `marker`, a file in the directory of the snapshots,
+    records the completed revision."""
 
     def __init__(
         self,
@@ -45,7 +47,8 @@ class Wiper(Part):
         self._values = values
         self._wipe_replica = wipe_replica
         self._marker = marker
-        self._wiped = 0
+        self._seen = self._wiped = 0
+        self._prepared = 0  # the revision up to which only the values remain to be wiped
         self._activity = self._problem = ""
         self._ordered = asyncio.Event()
 
@@ -55,7 +58,8 @@ class Wiper(Part):
 
     def on_applied(self, events: Iterable[Event]) -> None:
         """See `Part.on_applied`."""
-        if self._history.tables.settings.wipe_values > self._wiped:
+        if (revision := self._history.tables.settings.wipe_values) != self._seen:
+            self._seen = revision
             self._ordered.set()
 
     def on_restored(self) -> None:
@@ -63,44 +67,63 @@ class Wiper(Part):
         self._ordered.set()
 
     async def run(self) -> None:
-        """Carry out orders until this is cancelled."""
+        """Carry out orders until this is cancelled.
+
+        Any tenant can order a wipe with `coord history erase`, so the pause doubles after each
+        attempt. Only `coord erase`, which needs an administrator, cuts it short."""
         with suppress(OSError, ValueError):
             wiped = int(await asyncio.to_thread(self._marker.read_text))
             # A wipe leaves a snapshot with its order, so a higher number is from another cluster.
             self._wiped = wiped if wiped <= self._history.tables.settings.wipe_values else 0
-        now, rest_until = asyncio.get_running_loop().time, 0.0
+        self._prepared = attempted = self._wiped
+        now, rest_until, pause_s = asyncio.get_running_loop().time, 0.0, _FIRST_PAUSE_S
         while True:
             settings, began = self._history.tables.settings, now()
-            all_files = settings.wipe_files > self._wiped
-            if settings.wipe_values <= self._wiped:
-                self._ordered.clear()
-                await self._ordered.wait()
-            elif all_files or began >= rest_until:
-                await self._attempt(settings.wipe_values, all_files=all_files)
-                rest_until = now() + _REST * (now() - began)
+            is_pending = settings.wipe_values > self._wiped
+            if settings.wipe_files > attempted or began >= rest_until + _MAX_PAUSE_S:
+                rest_until, pause_s, self._problem = began, _FIRST_PAUSE_S, ""
+            if is_pending and began >= rest_until:
+                attempted = settings.wipe_values
+                await self._attempt(attempted, all_files=settings.wipe_files > self._prepared)
+                rest_until = now() + max(pause_s, _REST * (now() - began))
+                pause_s = min(2 * pause_s, _MAX_PAUSE_S)
             else:
-                await asyncio.sleep(_POLL_S)
+                self._ordered.clear()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(rest_until if is_pending else None):
+                        await self._ordered.wait()
 
     async def _attempt(self, revision: int, *, all_files: bool) -> None:
+        """Values come last, because the history and the snapshots keep them alive."""
         try:
-            await self._wipe(all_files=all_files)
+            if revision > self._prepared:
+                await self._wipe_records(all_files=all_files)
+                self._prepared = revision
+            await self._wipe_values()
             await asyncio.to_thread(self._marker.write_text, f"{revision}\n")
         except Exception as error:  # the node keeps serving
             self._problem = f"cannot wipe {self._activity}: {error}"
             log.warning("erasure.wipe_failed", why=self._problem)
-            await asyncio.sleep(_RETRY_S)
         else:
             self._wiped, self._activity, self._problem = revision, "", ""
             log.info("erasure.wiped", revision=revision)
 
-    async def _wipe(self, *, all_files: bool) -> None:
-        """Values come last, because the history and the snapshots keep them alive."""
+    async def _wipe_records(self, *, all_files: bool) -> None:
         self._activity = "the run history"
         numbers = await self._history.read(Store.numbers)  # a read applies the erasures first
         for number in numbers if all_files else ():
             await self._history.read(partial(Store.compact, number=number))
         self._activity = "the log and snapshots"
+        before = await asyncio.to_thread(self._snapshots)
         await _until(self._wipe_replica(all_files))
+        for path in (await asyncio.to_thread(self._snapshots))[:-1]:
+            if path in before:  # the replica ignores a failed deletion
+                raise OSError(f"{path} could not be deleted; check the disk and the permissions")
+
+    def _snapshots(self) -> list[Path]:
+        return sorted(self._marker.parent.glob("*.snapshot"))
+
+    async def _wipe_values(self) -> None:
         self._activity = "the values that a backup or transfer may be reading"
         is_swept = self._values.inventory.watch_sweep()
         await _until(is_swept)

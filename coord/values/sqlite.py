@@ -167,23 +167,31 @@ class SqliteStore:
             return False
         self._check_in_place()
         try:
+            self._check_space()
             copy = self._copy or self._begin_copy(self._db)
             keys = [self._uncopied.pop() for _ in range(min(len(self._uncopied), _ROWS_AT_ONCE))]
             found = self.read(keys, _COPIED_BYTES)
             self._uncopied.update(keys[len(found) :])
-            copy.write({key: one for key, one in zip(keys, found, strict=False) if one is not None})
-        except (StorageError, *_ERRORS) as error:  # only the copy is affected
+            values = {}
+            for key, one in zip(keys, found, strict=False):
+                if (value := _reread(self._db, key) if one is None else one) is not None:
+                    values[key] = value
+            copy.write(values)
+        except (OSError, StorageError, *_ERRORS) as error:  # only the copy is affected
             self._discard_copy()
             raise OSError(str(error)) from error
         if not self._uncopied:
             self._replace_with(copy)
         return self._copy is not None
 
-    def _begin_copy(self, db: sqlite3.Connection) -> SqliteStore:
-        # With less, the history would be evicted, and then the disk alarm raised.
+    def _check_space(self) -> None:
+        """With less, the history would be evicted, and then the disk alarm raised."""
+        copied = 0 if self._copy is None else self._copy.size_bytes
         needed = (self.size_bytes - self.reusable_bytes) * 3 // 2 + _RESERVE_BYTES
-        if shutil.disk_usage(self._directory).free < needed:
+        if shutil.disk_usage(self._directory).free + copied < needed:
             raise OSError(f"rewriting {self._path} needs {needed >> 20:,} MiB of free disk space")
+
+    def _begin_copy(self, db: sqlite3.Connection) -> SqliteStore:
         self._uncopied = {key for (key,) in db.execute("SELECT key FROM stored")}
         self._copy = SqliteStore(str(self._directory / _COPY))
         return self._copy
@@ -255,7 +263,8 @@ class SqliteStore:
         if not self._read_only:
             db.executescript(_SETTINGS)
             self._prepare(db)
-        self._measure(db)
+        if self._db is not None:  # else the disk is full
+            self._measure(db)
 
     def _prepare(self, db: sqlite3.Connection) -> None:
         """Create the table, or commit a change: a killed process may have left its last commit in
@@ -417,6 +426,13 @@ def _select(db: sqlite3.Connection, column: str, keys: Sequence[bytes]) -> list[
         except _ERRORS:
             found += [_select(db, column, [key])[0] for key in group] if group[1:] else [None]
     return found
+
+
+def _reread(db: sqlite3.Connection, key: bytes) -> bytes | None:
+    """Return a value, or None if it is deleted or fails its checksum. Unlike `_select`, this raises
+    read errors: they may be temporary, and a rewrite would make the loss permanent."""
+    row = db.execute("SELECT crc, value FROM stored WHERE key = ?", (key,)).fetchone()
+    return None if row is None else verified(key, *row)
 
 
 def _finds(db: sqlite3.Connection, rows: Sequence[tuple[bytes, int, bytes]]) -> bool:
