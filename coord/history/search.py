@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from coord.history.records import WORKFLOW, Head
+from coord.core.workflows.queries.views import WorkflowInfo
+from coord.history.records import WORKFLOW, Head, WorkflowBody
 from coord.history.segment import Conditions, Segment, Stored
 from coord.history.store import Store
 from coord.history.terms import Filter, folded, query_of, term
@@ -51,6 +52,14 @@ def find_workflow(store: Store, namespace: str, workflow_id: str, since_ms: int)
     conditions = Conditions(term(namespace, WORKFLOW, workflow_id), b"", since_ms, LAST)
     heads = _search(store, conditions, 1, 0).heads
     return _find(store, namespace, heads[0].serial, since_ms) if heads else Found([])
+
+
+def fork_source_of(store: Store, workflow: Head) -> str:
+    """Return the ID of the workflow from which this one was forked, or ""."""
+    if workflow.workflow_id:  # a child workflow is never a fork
+        return ""
+    body = _find(store, workflow.namespace, workflow.serial, 0).body
+    return "" if body is None else WorkflowInfo(*WorkflowBody(*body).info).forked_from
 
 
 def _search(store: Store, wanted: Conditions, limit: int, before: int) -> Page:

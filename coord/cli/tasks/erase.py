@@ -207,6 +207,11 @@ def _warn(eraser: Eraser, plan: Plan, threads: list[str]) -> None:
 
 
 def _unattributed(eraser: Eraser) -> Iterator[str]:
+    if reused := eraser.planner.reused_ids():
+        yield (
+            f"earlier workflows with the same ID ({_some(reused)}); repeating --run erases the "
+            "next one, which may be another person's"
+        )
     for kind, queues in eraser.planner.unattributed().items():
         yield (
             f"{_counted(len(queues), kind)} whose runs are no longer known, until they expire "

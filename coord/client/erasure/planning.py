@@ -9,7 +9,7 @@ from typing import Final
 
 from coord.pb.erasure_pb2 import Erasable
 
-SOURCES: Final = ("schedules", "agents", "mailboxes", "topics")
+SOURCES: Final = ("declarations", "schedules", "agents", "mailboxes", "topics")
 """These start runs, so they are removed first."""
 LEFTOVERS: Final = ("cached_results", "idempotency_keys")
 ATTACHED: Final = (
@@ -17,7 +17,7 @@ ATTACHED: Final = (
     *("group_members", "requests", "cached_replies", "boards", "blobs", "uploads", "key_prefixes"),
 )
 RUNS: Final = ("history", "workflows", "tasks")
-CONTAINERS: Final = ("queues", "definitions", "limits")
+CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +95,11 @@ class Planner:
                 found[kind].append(queue)
         return dict(found)
 
+    def reused_ids(self) -> list[str]:
+        """Return the named workflow IDs that also belong to workflows outside the plan."""
+        named = self._selection.names.get("runs", ())
+        return [one for one in named if self._workflows.get(one, {}).keys() - self._chosen]
+
     def plan(self) -> Plan:
         """End a scan. A run is younger than those that it descends from, so one pass suffices."""
         plan, spared = Plan(), set[int]()
@@ -144,8 +149,8 @@ class Planner:
         if record.is_workflow:
             source = self._workflow(record.forked_from, record.serial)
             return source.serial if source and source.differs == record.differs else 0
-        digits = record.forked_from[1:]
-        return int(digits) if digits.isdecimal() else 0
+        letter, digits = record.forked_from[:1], record.forked_from[1:]
+        return int(digits) if letter == "t" and digits.isdecimal() else 0
 
     def _workflow(self, workflow_id: str, before: int) -> Erasable | None:
         """IDs can be reused, so a link means the latest workflow that had the ID by then."""

@@ -110,7 +110,7 @@ def _wipe(ctx: Context, tables: ErasureTables, command: Erase) -> int:
     tasks, namespace = tables.tasks, ctx.namespace
     left = (tasks.left_journals, tasks.blobs.left_owners, tasks.blobs.unused)
     has_rows = sum([len(one) for one in left]) or len(tables.boards.left_watchers)
-    if has_rows or tables.boards.dropped.size or tables.mail.topics.deleted.size:
+    if has_rows or tasks.boards.has_dropped() or tables.mail.topics.deleted.size:
         return 0
     ctx.next_revision()
     if command.labels or command.everything:  # another node may have runs that the leader lacks

@@ -25,9 +25,11 @@ from coord.core.mailboxes.settings import SET_AGENT, SET_MEMBER, SetAgent, SetMe
 from coord.core.schedules.commands import DELETE as DELETE_SCHEDULE
 from coord.core.schedules.commands import DeleteSchedule
 from coord.core.scheduling.commands import DELETE_LIMIT, DeleteLimit
+from coord.core.scheduling.declarations import Declared, Key
 from coord.core.tasks.cache.entries import remove_entry
 from coord.core.tasks.cache.state import EntryKey
 from coord.core.tasks.commands.queues import DELETE_QUEUE, DeleteQueue
+from coord.core.tasks.declared.records import CatalogKey
 from coord.core.tasks.retention import arm_line, drop_first_stone
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.lifecycle import delete_topic
@@ -131,6 +133,30 @@ def _schedule(tables: ErasureTables, wanted: Wanted, name: Name) -> Found:
 
 def _remove_schedule(ctx: Context, tables: ErasureTables, name: Name) -> None:
     DELETE_SCHEDULE.handler(ctx, tables.schedules, DeleteSchedule(name[1]))
+    versions = tables.tasks.scheduling.versions  # their copies would return with a rollback
+    for version in versions.known.keys_between((name[0], ""), (name[0] + "\0", "")):
+        ctx.scans_left -= 1
+        key = (*version, int(Declared.SCHEDULE), name[1])
+        if version[0] == name[0] and key in versions.declarations.rows:
+            _remove_declaration(ctx, tables, key)
+
+
+def _declaration(tables: ErasureTables, wanted: Wanted, key: Key) -> Found:
+    return Found(key[3])
+
+
+def _remove_declaration(ctx: Context, tables: ErasureTables, key: Key) -> None:
+    declarations = tables.tasks.scheduling.versions.declarations
+    declarations.size -= declarations.rows.remove(key).size
+
+
+def _catalog(tables: ErasureTables, wanted: Wanted, key: CatalogKey) -> Found | None:
+    """A catalog can exist without its queue. One with workers belongs to their sessions."""
+    return None if tables.tasks.declared.catalogs[key].workers else Found(key[1])
+
+
+def _remove_catalog(ctx: Context, tables: ErasureTables, key: CatalogKey) -> None:
+    tables.tasks.declared.remove(tables.tasks.declared.catalogs[key])
 
 
 def _remove_agent(ctx: Context, tables: ErasureTables, name: Name) -> None:
@@ -303,6 +329,13 @@ KINDS: Final[Mapping[str, Kind]] = {
     ),
     "queues": Kind("tasks.queues", (str,), _named, _remove_queue),
     "definitions": Kind("flows.definitions", (str,), _definition, _remove_definition),
+    "declarations": Kind(
+        "tasks.scheduling.versions.declarations.rows",
+        (str, int, str),
+        _declaration,
+        _remove_declaration,
+    ),
+    "type_catalogs": Kind("tasks.declared.catalogs", (str, str), _catalog, _remove_catalog),
     "limits": Kind("tasks.scheduling.limits", (str,), _named, _remove_limit),
 }
 

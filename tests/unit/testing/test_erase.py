@@ -14,6 +14,8 @@ from agentnode import Agent
 from coord.cli.exits import CommandError
 from coord.client import Client, Parent, TaskSpec, TaskState
 from coord.client.erasure import eraser
+from coord.core.boards.history import BoardsWithHistory
+from coord.core.boards.store import BoardStore
 from coord.core.erasure import kinds
 from coord.core.snapshot import StateView
 from coord.rpc.services.history import erasure as service
@@ -254,3 +256,64 @@ async def test_the_guide(cluster: LocalCluster) -> None:
     )
     assert "would erase 1 task\n" in printed
     assert "erased 1 task\n" in printed
+
+
+async def test_purged_forks_of_an_unlabelled_workflow(cluster: LocalCluster) -> None:
+    flows = cluster.client.workflows
+    cluster.work(people.agent)
+    await flows.start(people.inner, "annika", workflow_id="w", retention_ms=5_000)
+    for source, fork in ("w", "f"), ("f", "g"):
+        await flows.wait(source)
+        await flows.fork(source, "note", new_id=fork)
+    await cluster.advance(minutes=1)
+    assert (await erase(cluster, "--run w"))["counts"]["workflows"] == 3
+    assert await ids(cluster.client) == []
+
+
+async def test_earlier_workflows_with_a_named_id_are_reported(cluster: LocalCluster) -> None:
+    cluster.work(people.agent)
+    for _ in range(2):
+        await cluster.client.workflows.start(people.inner, "x", workflow_id="w", retention_ms=1)
+        await cluster.advance(seconds=5)
+    report = await erase(cluster, "--run w")
+    assert report["counts"]["workflows"] == 1
+    assert report["not_reached"][0].startswith("earlier workflows with the same ID (w)")
+
+
+async def test_a_label_that_resembles_a_fork_links_nothing(cluster: LocalCluster) -> None:
+    hers = await finish(cluster.client, labels=ANN)
+    kept = await finish(cluster.client, labels={"forked_from": f"v{hers[1:]}"})
+    await erase(cluster)
+    assert await ids(cluster.client) == [kept]
+
+
+async def test_the_wipe_waits_for_the_history_of_boards(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.work(people.agent)
+    await cluster.client.workflows.start(people.inner, "annika", workflow_id="w", attributes=ANN)
+    await cluster.client.workflows.wait("w")
+    monkeypatch.setattr(eraser, "_PATIENCE_S", 2)
+    monkeypatch.setattr(BoardsWithHistory, "collect", BoardStore.collect)
+    with pytest.raises(CommandError, match="purging the removed records"):
+        await erase(cluster)
+
+
+@pytest.mark.parametrize("selection", [eraser.Selection(ANN), eraser.Selection(everything=True)])
+async def test_what_workers_have_declared(
+    cluster: LocalCluster, selection: eraser.Selection
+) -> None:
+    agent = Agent(queue="unused", version="v1")
+
+    @agent.schedule("@yearly", args=["secret"])
+    @agent.task(labels=ANN)
+    async def remind(text: str) -> None:
+        pass
+
+    async with cluster.work(agent):
+        await cluster.advance(seconds=1)
+    assert "version_declarations" in {row[0] for row in rows_with(cluster, "secret")}
+    await eraser.Eraser(cluster.client._core, selection).erase(0)
+    assert rows_with(cluster, "secret") == []
+    tables = {row[0] for row in rows_with(cluster, "remind")}
+    assert ("type_catalogs" in tables) != selection.everything

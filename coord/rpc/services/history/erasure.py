@@ -18,11 +18,11 @@ from coord.core.history.state import WIPE_LEVEL
 from coord.core.tasks.labels import MAILBOX_LABEL
 from coord.core.tasks.records import task_id_of
 from coord.history.records import Head
-from coord.history.search import list_runs
+from coord.history.search import fork_source_of, list_runs
 from coord.history.store import Store
 from coord.history.terms import Filter
 from coord.pb import erasure_pb2 as pb
-from coord.replication.port import Member
+from coord.replication.port import DiskFault, Member
 from coord.rpc.call import Call, Method, Route, read_method
 from coord.rpc.needs import reads
 from coord.rpc.services.context import Backend, checked
@@ -32,6 +32,7 @@ _PATH: Final = "/coord.v1.Erasure/"
 _PAGE_RUNS: Final = 500
 _PAGE_BYTES: Final = 2 * 1024 * 1024
 _COPY_RETRY_MS: Final = 500
+_BLOCKING_ALARMS: Final = (*DiskFault, "SNAPSHOT_FAILED")
 _ASK_TIMEOUT_S: Final = 1.5
 
 
@@ -81,6 +82,9 @@ class ErasureService:
             own.wiped_revision = backend.state.revision
         else:
             own.wiped_revision, own.activity, own.problem = backend.wipe_status()
+            alarms = [one for one in backend.replicator.status().alarms if one in _BLOCKING_ALARMS]
+            if alarms and not own.problem:  # the wipe would wait without an error
+                own.problem = f"cannot wipe its files while it has the alarm {alarms[0]}"
         nodes = sorted([own, *await asyncio.gather(*others)], key=lambda one: one.id)
         return pb.ErasureStatusResponse(nodes=nodes).SerializeToString()
 
@@ -108,17 +112,17 @@ def _history_page(
 ) -> tuple[dict[str, Found], str]:
     """Expired runs are included, because they stay on disk for a while."""
     heads, cursor = list_runs(store, Filter(wanted.namespace), _PAGE_RUNS, before)
-    page = {str(one.serial): _found(wanted, one) for one in heads if one.revision > after}
+    page = {str(one.serial): _found(store, wanted, one) for one in heads if one.revision > after}
     return page, str(cursor) if cursor > after else ""
 
 
-def _found(wanted: Wanted, head: Head) -> Found:
+def _found(store: Store, wanted: Wanted, head: Head) -> Found:
     is_own_task = head.queue and not (head.parent or head.workflow_id)
     return wanted.compare(head.id or task_id_of(head.serial), head.labels)._replace(
         serial=head.serial,
         parent=head.parent,
         workflow_id=head.workflow_id,
-        forked_from=fork_source(head.labels) if head.queue else "",
+        forked_from=fork_source(head.labels) if head.queue else fork_source_of(store, head),
         mailbox=dict(head.labels).get(MAILBOX_LABEL, "") if is_own_task else "",
         is_workflow=not head.queue,
         recorded=head.revision,
