@@ -9,8 +9,9 @@ Numbers are big-endian. A checksum is the first half of the SHA-256 of all heade
 far, so damage is found before anything is decoded. Later formats must keep the header's layout.
 
 A block contains whole records: kind (1), length (4) and body. The chunks of the snapshot come
-first, then the values (length of the key (1), key, stored form), and last the summary. The stored
-form is empty for a value that the cluster had lost."""
+first, then the values (length of the key (1), key, stored form), then any items of the run history
+(`coord.history.archive`), and last the summary. The stored form is empty for a value that the
+cluster had lost."""
 
 from __future__ import annotations
 
@@ -37,6 +38,7 @@ _CHECKSUM_BYTES: Final = 16
 _CHUNK: Final = 1
 _VALUE: Final = 2
 _SUMMARY: Final = 3
+_HISTORY: Final = 4  # only at feature levels that older builds refuse
 _BLOCK_BYTES: Final = 1024 * 1024
 _MAX_RECORD_BYTES: Final = 72 * 1024 * 1024
 _MAX_BLOCK_BYTES: Final = _MAX_RECORD_BYTES + 2 * _BLOCK_BYTES
@@ -89,6 +91,10 @@ class BackupWriter:
         self.missing_values += not stored
         self._add(_VALUE, bytes([len(key)]) + key + stored)
 
+    def add_history(self, item: bytes) -> None:
+        """Add an item of the run history, after all values."""
+        self._add(_HISTORY, item)
+
     def finish(self, digest: str) -> Summary:
         """End the file. `digest` is that of the state from which the chunks were made."""
         summary = Summary(digest, self._chunks, self._values)
@@ -137,9 +143,11 @@ class BackupReader:
         """The number of bytes read so far."""
         self.missing_values = 0
         """The number of values read so far that the cluster had lost."""
+        self.history_runs: int | None = None
+        """The number of runs in the history, once `coord.backup.verify` has found one."""
         self._records = self._read_records()
         self._next: tuple[int, bytes] | None = None
-        self._counts = {_CHUNK: 0, _VALUE: 0, _SUMMARY: 0}
+        self._counts = {_CHUNK: 0, _VALUE: 0, _HISTORY: 0, _SUMMARY: 0}
         self._summary: Summary | None = None
 
     def info(self) -> BackupInfo:
@@ -160,11 +168,17 @@ class BackupReader:
             self.missing_values += len(body) == 1 + body[0]
             yield body[1 : 1 + body[0]], body[1 + body[0] :]
 
+    def history(self) -> Iterator[bytes]:
+        """Yield the items of the run history, if it is included. Skips any unread values."""
+        for _ in self.values():
+            pass
+        yield from self._section(_HISTORY)
+
     def finish(self) -> Summary:
         """Check the rest of the file, and return its summary."""
         if self._summary is not None:
             return self._summary
-        for _ in self.values():
+        for _ in self.history():
             pass
         body = next(self._section(_SUMMARY), None)
         if body is None or next(self._records, None) is not None:

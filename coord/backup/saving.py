@@ -68,6 +68,8 @@ class _File:
             writer.add_chunk(chunk)
         for value in part.values:
             writer.add_value(value.key, value.stored)
+        for item in part.history:
+            writer.add_history(item)
         if part.digest:
             writer.finish(part.digest)
             path, key_id = self._destination.path(self._name), self._key.id if self._key else ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 from coord.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.backup.format import BackupReader
@@ -13,6 +14,8 @@ from coord.codec.values import OnRef, plain_of
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.values import Ref, key_of
 from coord.core.machine import Machine
+from coord.history.archive import ArchiveReader
+from coord.history.records import DamagedError
 from coord.runtime.gc import building
 
 
@@ -69,12 +72,28 @@ def checked_values(reader: BackupReader, refs: set[Ref]) -> Iterator[tuple[bytes
         )
 
 
+def checked_history(
+    reader: BackupReader, refs: set[Ref], directory: Path | None = None
+) -> Iterator[tuple[bytes, bytes]]:
+    """Check the run history, and yield the values that only it refers to. With a `directory`, write
+    its records there. Raises BackupError, or OSError if that fails."""
+    archive = ArchiveReader(reader.manifest.revision, {ref.key for ref in refs})
+    try:
+        yield from archive.read(reader.history(), directory)
+    except DamagedError as error:
+        raise DamagedBackupError(reader.name, f"its run history is invalid: {error}") from error
+    reader.history_runs = archive.runs
+    reader.missing_values += archive.missing_values
+
+
 def verify(reader: BackupReader) -> Summary:
-    """Read a whole backup, and check its values and the digest of its state. Raises
+    """Read a whole backup, and check its values, its history and the digest of its state. Raises
     BackupError."""
     refs: set[Ref] = set()
     machine = load_state(reader, on_ref=refs.add)
     for _ in checked_values(reader, refs):
+        pass
+    for _ in checked_history(reader, refs):
         pass
     summary = reader.finish()
     digest = machine.digest()

@@ -58,10 +58,11 @@ class Backups:
         key_file: str | os.PathLike[str] | None = None,
         max_stale_ms: int | None = 0,
         skip_missing_values: bool = False,
+        history: bool = False,
         timeout_ms: int | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
-        includes every write acknowledged before the call.
+        includes every write acknowledged before the call and, with `history`, the run history.
 
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
@@ -79,7 +80,9 @@ class Backups:
         try:
             key = None if key_file is None else await asyncio.to_thread(read_key, key_file)
             with closing(await asyncio.to_thread(open_destination, destination)) as target:
-                request = pb.CreateBackupRequest(skip_missing_values=skip_missing_values)
+                request = pb.CreateBackupRequest(
+                    skip_missing_values=skip_missing_values, history=history
+                )
                 async with aclosing(self._parts(request, max_stale_ms, timeout_ms)) as parts:
                     info = await save(parts, target, key)
         except BackupError as error:
@@ -105,11 +108,12 @@ class Backups:
                 raise
             request.MergeFrom(pb.CreateBackupRequest(stale=True, max_stale_ms=max_stale_ms))
             stream, part = await _open(survivor, request)
-        node_id = part.manifest.node_id
+        node_id, lacks_history = part.manifest.node_id, request.history
         try:
             yield part
             while not part.digest:
                 yield (part := await _read(stream, _SILENCE_S))
+                lacks_history = lacks_history and not part.history
         except CoordError as error:
             remedy = "" if error.reason == "VALUE_LOST" else "; try again"
             raise BackupError(
@@ -118,6 +122,11 @@ class Backups:
             ) from error
         finally:
             stream.cancel()
+        if lacks_history:
+            raise BackupError(
+                f"node {node_id} runs a release that cannot back up the run history; upgrade it, "
+                "or take the backup without the history"
+            )
 
     async def _open_current(
         self, request: pb.CreateBackupRequest, deadline: Deadline

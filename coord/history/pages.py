@@ -69,12 +69,20 @@ class PageReader:
         self._terms: dict[int, str] = {}  # by revision
         self._number = 0  # of their segment
         self._unscanned = ""
+        self._expected: Wanted | None = None  # the request that continues the last one
+        self._range = 0, 0  # of its revisions
+        self._gaps: Sequence[Gap] = ()
 
     def read(self, wanted: Wanted, store: Store) -> Page | None:
         """Return a page, or None if this has to be called again."""
-        first, last = _revisions_of(store, wanted)
+        # A store that is filling gaps itself may have gained records outside the range.
+        if wanted != self._expected or store.usage.gaps != self._gaps:
+            self._expected, self._gaps = wanted, store.usage.gaps
+            self._range = _revisions_of(store, wanted)
+        first, last = self._range
         page = Page(store.epoch, store.usage.erased, store.usage.gaps)
-        for extent, segment in store.newest_first():
+        segments = store.newest_first()
+        for extent, segment in segments:
             revisions = store.attempt(extent, segment.revisions, first, last, _PAGE_ROWS)
             if revisions is None:
                 return None
@@ -83,7 +91,8 @@ class PageReader:
                 if not records:
                     return None
                 last = records[0].row[0] - 1
-                rest_ms = max([one.latest_ms(last) for _, one in store.newest_first()])
+                rest_ms = max([segment.latest_ms(last), *[older.last_ms for older, _ in segments]])
+                self._expected, self._range = wanted._replace(last=last), (first, last)
                 return page._replace(records=records, last=last, rest_ms=rest_ms)
         self._terms = {}
         return page

@@ -9,7 +9,7 @@ with a default."""
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
@@ -141,9 +141,9 @@ def sealed(packed: bytes) -> bytes:
     return packed + crc32(packed).to_bytes(_CRC_BYTES)
 
 
-def unsealed(stored: bytes) -> Any:
+def unsealed(stored: bytes, unpack_ref: Callable[[int, bytes], Any] = _UNPACK_REF) -> Any:
     """Return what was packed and sealed. Raises DamagedError."""
     packed = stored[:-_CRC_BYTES]
     if not packed or crc32(packed).to_bytes(_CRC_BYTES) != stored[-_CRC_BYTES:]:
         raise DamagedError("a record does not match its checksum")
-    return msgpack.unpackb(packed, use_list=False, strict_map_key=False, ext_hook=_UNPACK_REF)
+    return msgpack.unpackb(packed, use_list=False, strict_map_key=False, ext_hook=unpack_ref)

@@ -25,6 +25,7 @@ from coord.backup.series import Series
 from coord.codec.backups import BackupKind
 from coord.codec.commands import decode
 from coord.core.backups.state import BACKUPS_LEVEL, backups_of
+from coord.history.copier import COPY_LEVEL
 from coord.node.config import ServerConfig
 from coord.pb import backup_pb2 as pb
 from coord.replication.port import NotLeaderError, ReplicationError
@@ -147,7 +148,10 @@ class BackupSchedule:
         backend, leadership = self._backend, self._backend.leadership
         await backend.replicator.read_barrier()
         term, now_ms = leadership.term, self._wall_ns() // 1_000_000
-        async with aclosing(backup_parts(backend, is_current=True, unix_ms=now_ms)) as parts:
+        # Until an upgrade is complete, the previous release must be able to restore the file.
+        history = self._config.backup_history and backend.state.level >= COPY_LEVEL
+        copy = backup_parts(backend, is_current=True, unix_ms=now_ms, history=history)
+        async with aclosing(copy) as parts:
             async for part in parts:
                 if not leadership.is_leader or leadership.term != term:
                     raise NotLeaderError(leadership.leader_id)

@@ -353,6 +353,9 @@ class ServerConfig(BaseSettings):
         3_600_000, 1_000, 31 * 86_400_000, "The interval between scheduled backups."
     )
     backup_keep: int = _count(24, 1, 100_000, "How many scheduled backups to keep.")
+    backup_history: bool = _setting(
+        True, "true or false", "Include the run history in scheduled backups."
+    )
     backup_key_file: Path | None = _setting(
         None, "a file from coord backup keygen", "The key that encrypts scheduled backups."
     )

@@ -7,14 +7,16 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CreateBackupRequest(_message.Message):
-    __slots__ = ("stale", "max_stale_ms", "skip_missing_values")
+    __slots__ = ("stale", "max_stale_ms", "skip_missing_values", "history")
     STALE_FIELD_NUMBER: _ClassVar[int]
     MAX_STALE_MS_FIELD_NUMBER: _ClassVar[int]
     SKIP_MISSING_VALUES_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     stale: bool
     max_stale_ms: int
     skip_missing_values: bool
-    def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: bool = ...) -> None: ...
+    history: bool
+    def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: bool = ..., history: bool = ...) -> None: ...
 
 class BackupManifest(_message.Message):
     __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version")
@@ -49,16 +51,18 @@ class BackupValue(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., stored: _Optional[bytes] = ...) -> None: ...
 
 class BackupPart(_message.Message):
-    __slots__ = ("manifest", "chunks", "values", "digest")
+    __slots__ = ("manifest", "chunks", "values", "history", "digest")
     MANIFEST_FIELD_NUMBER: _ClassVar[int]
     CHUNKS_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     manifest: BackupManifest
     chunks: _containers.RepeatedScalarFieldContainer[bytes]
     values: _containers.RepeatedCompositeFieldContainer[BackupValue]
+    history: _containers.RepeatedScalarFieldContainer[bytes]
     digest: str
-    def __init__(self, manifest: _Optional[_Union[BackupManifest, _Mapping]] = ..., chunks: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[_Union[BackupValue, _Mapping]]] = ..., digest: _Optional[str] = ...) -> None: ...
+    def __init__(self, manifest: _Optional[_Union[BackupManifest, _Mapping]] = ..., chunks: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[_Union[BackupValue, _Mapping]]] = ..., history: _Optional[_Iterable[bytes]] = ..., digest: _Optional[str] = ...) -> None: ...
 
 class BackupBarrierRequest(_message.Message):
     __slots__ = ()

@@ -3,33 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 from coord.backup.encryption import BackupKey
 from coord.backup.errors import BackupError
 from coord.backup.format import BackupReader
 from coord.backup.locations import Location, open_backup
 from coord.backup.manifest import BackupInfo, Manifest
-from coord.backup.verify import check_level, checked_values
+from coord.backup.verify import check_level, checked_history, checked_values
 from coord.core.base.values import Ref
 from coord.core.restore import RESTORE_LEVEL
 from coord.recovery.restore import restore
 from coord.recovery.seed import Target
-from coord.wal import FileSystem
+from coord.wal import FileSystem, OsFileSystem
 
 
 class _Backup:
-    """An open backup, as a `coord.recovery.seed.Source`."""
+    """An open backup, as a `coord.recovery.seed.Source`. Reading its values also restores its run
+    history into the directory `history`."""
 
-    def __init__(self, reader: BackupReader) -> None:
+    def __init__(self, reader: BackupReader, history: Path, fs: FileSystem) -> None:
         self.name = reader.name
         self._reader = reader
+        self._history = history
+        self._fs = fs
 
     def chunks(self) -> Iterator[bytes]:
         return self._reader.chunks()
 
     def values(self, refs: set[Ref]) -> Iterator[tuple[bytes, bytes]]:
         yield from checked_values(self._reader, refs)
+        yield from checked_history(self._reader, refs, self._history)
         self._reader.finish()
+        if self._history.exists():
+            self._fs.fsync_dir(str(self._history))
 
 
 def level_after(manifest: Manifest) -> int:
@@ -50,5 +57,6 @@ def restore_file(
                 f"cluster {target.cluster_id!a}; choose another backup, or set cluster_id to "
                 f"{name!a}: a restored cluster keeps its name"
             )
-        restore(_Backup(reader), target, fs)
+        fs = fs or OsFileSystem()
+        restore(_Backup(reader, target.data_dir / "history", fs), target, fs)
     return reader.info()

@@ -52,7 +52,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "coord.history": ("coord.codec", "coord.core", "coord.runtime", "coord.values"),
     "coord.backup": ("coord.security",),
-    "coord.backup.verify": ("coord.backup", "coord.codec", "coord.core", "coord.runtime"),
+    "coord.backup.verify": (
+        "coord.backup",
+        "coord.codec",
+        "coord.core",
+        "coord.history",
+        "coord.runtime",
+    ),
     "coord.recovery": (
         "coord.backup",
         "coord.backup.verify",

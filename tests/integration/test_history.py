@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -12,7 +13,10 @@ from coord.client import Client, Stale
 from coord.client.erasure.eraser import Eraser
 from coord.client.erasure.planning import Selection
 from coord.history import copier, history
+from coord.history.search import list_runs
+from coord.history.terms import Filter
 from coord.values import front
+from tests.support.backup_files import restore_into
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish, ids
 from tests.support.people import files_with
@@ -174,3 +178,82 @@ async def test_the_history_survives_replacing_every_node(tmp_path: Path) -> None
                 assert (await alone.history.get(task_id, stale=Stale())).input == payload
                 assert (await alone.history.status(stale=Stale())).gaps == ()
             await nodes.stop()
+
+
+async def test_a_restore_brings_back_the_history_without_erased_runs(tmp_path: Path) -> None:
+    async with DiskNodes(tmp_path) as nodes:
+        await nodes.serving()
+        async with nodes.client() as client:
+            task_id, payload = await finish_large(client, 0)
+            later = await finish(client, error="card expired")
+            erased = await finish(client, payload=b"annika" * 300, retention_ms=1)
+            await eventually(lambda: len(nodes.nodes["n1"].server.backend.state.tasks) == 1)
+            await client.history.erase(erased)
+            backup = await client.backups.create(tmp_path / "backups", history=True)
+        await nodes.stop()
+        restore_into(nodes, backup.path)
+        assert not files_with(nodes.data(), "annika")
+        await nodes.serving()
+        async with nodes.client() as client:
+            await client.cluster.resume()
+            new = await finish(client)
+            assert await ids(client) == [task_id, later, new]
+            assert await ids(client, error="expired") == [later]
+            assert (await client.history.status()).gaps == ()
+            await client.history.erase(later)
+            assert await ids(client) == [task_id, new]
+            await eventually(lambda: nodes.nodes["n1"].server.history.value_bytes == 120_000)
+            assert (await client.history.get(task_id)).input == payload
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("budget_bytes", [1 << 30, 1 << 20])
+async def test_many_pages_are_copied_and_restored_within_the_budget(
+    tmp_path: Path, budget_bytes: int
+) -> None:
+    async def all_ids(node_id: str) -> list[int]:
+        page = await nodes.nodes[node_id].server.history.read(
+            lambda store: list_runs(store, Filter(""), 10_000)
+        )
+        return [head.serial for head in page.heads]
+
+    async with DiskNodes(tmp_path, 3, snapshot_entries=100, keep_entries=1) as nodes:
+        await nodes.serving()
+        async with nodes.client() as client:
+            await client.history.configure(budget_bytes=budget_bytes)
+            for _ in range(40):
+                await asyncio.gather(*[finish(client, payload=b"x" * 900) for _ in range(50)])
+            eraser = Eraser(client._core, Selection({"user": "nobody"}))
+            await eraser.wait(await eraser.erase(0))  # so that only a snapshot is left
+            await nodes.stop("n3")
+            nodes.lose_disk("n3")
+            await nodes.serving("n3")
+            server = nodes.nodes["n3"].server
+            await eventually(lambda: not server.backend.history_copy())
+            await eventually(lambda: server.history.usage.database_bytes <= budget_bytes)
+            copied, original = await all_ids("n3"), await all_ids("n1")
+            backup = await client.backups.create(tmp_path / "backups", history=True)
+        await nodes.stop()
+        restore_into(nodes, backup.path)
+        await nodes.serving()
+        restored = await all_ids("n2")
+    if budget_bytes == 1 << 30:
+        assert (copied, restored, len(original)) == (original, original, 2_000)
+    else:
+        count = min(len(copied), len(restored), len(original))
+        assert count >= 50
+        assert copied[:count] == restored[:count] == original[:count]
+
+
+async def test_an_erasure_is_not_planned_from_a_half_copied_history(tmp_path: Path) -> None:
+    async with DiskNodes(tmp_path) as nodes, nodes.client() as client:
+        await nodes.serving()
+        task_id = await finish(client, labels={"user": "annika"})
+        kept = nodes.nodes["n1"].server.history
+        kept.is_copying = True
+        erasing = asyncio.create_task(Eraser(client._core, Selection({"user": "annika"})).erase(0))
+        assert not (await asyncio.wait([erasing], timeout=0.5))[0]
+        assert await ids(client) == [task_id]
+        kept.is_copying = False
+        await erasing
+        assert await ids(client) == []

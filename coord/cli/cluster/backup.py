@@ -17,7 +17,7 @@ from coord.backup.listing import list_backups
 from coord.backup.locations import is_encrypted, open_backup
 from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
 from coord.cli.cluster.restore import node_in, restored_facts, restored_lines, warn_about_owner
-from coord.cli.exits import require_posix
+from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
 from coord.terminal.help import PlainCommand
@@ -74,11 +74,14 @@ async def create(
             help="Omit large values of which no intact copy is left, instead of failing.",
         ),
     ] = False,
+    history: Annotated[bool, typer.Option("--history", help="Include the run history.")] = False,
 ) -> None:
     """Back up the cluster, including every write acknowledged so far.
 
     If the cluster has no quorum, this backs up the most current reachable node and warns how old
     its state may be."""
+    if history and data_dir is not None:
+        raise CommandError("--history needs a running node; omit it or --data-dir", USAGE)
     with _cleanup_on_sigterm():
         if data_dir is not None:
             from coord.backup.stopped import back_up_directory
@@ -93,6 +96,7 @@ async def create(
                     key_file=key_file,
                     max_stale_ms=max_stale_ms,
                     skip_missing_values=skip_missing,
+                    history=history,
                 )
     if cli.out.is_json:
         cli.out.json(_as_json(info))
@@ -143,7 +147,7 @@ def verify(
     key_file: KeyFile = None,
     output: OutputOption = None,
 ) -> None:
-    """Load a backup, and check its checksums, its values and its state digest.
+    """Load a backup, and check its checksums, its values, its run history and its state digest.
 
     Needs no cluster, but as much memory as a node."""
     from coord.backup import verify as verification
@@ -153,12 +157,21 @@ def verify(
         summary = verification.verify(reader)
     info, manifest = reader.info(), reader.manifest
     if out.is_json:
-        out.json({**_as_json(info), "digest": summary.digest, "values": summary.values})
+        out.json(
+            {
+                **_as_json(info),
+                "digest": summary.digest,
+                "values": summary.values,
+                "history_runs": reader.history_runs,
+            }
+        )
     else:
         out.line(
             f"ok: cluster {manifest.cluster_id}, revision {manifest.revision}, taken "
             f"{utc_time(manifest.created_unix_ms)}, digest {summary.digest}"
         )
+        if reader.history_runs is not None:
+            out.line(f"history: {counted(reader.history_runs, 'run')}")
     warn_if_incomplete(info)
 
 

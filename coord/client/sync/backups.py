@@ -28,10 +28,11 @@ class Backups:
         key_file: str | os.PathLike[str] | None = None,
         max_stale_ms: int | None = 0,
         skip_missing_values: bool = False,
+        history: bool = False,
         timeout_ms: int | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
-        includes every write acknowledged before the call.
+        includes every write acknowledged before the call and, with `history`, the run history.
 
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
@@ -47,6 +48,7 @@ class Backups:
                 key_file=key_file,
                 max_stale_ms=max_stale_ms,
                 skip_missing_values=skip_missing_values,
+                history=history,
                 timeout_ms=timeout_ms,
             )
         )

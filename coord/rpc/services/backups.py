@@ -12,6 +12,8 @@ from typing import Final
 from coord.core.backups.commands import TAKES_BACKUPS
 from coord.core.backups.state import backups_of
 from coord.core.base.table import ViewGivenUpError
+from coord.history.archive import ArchiveWriter
+from coord.history.copier import COPY_LEVEL
 from coord.pb import backup_pb2 as pb
 from coord.pb import cluster_pb2
 from coord.rpc.call import Call, Method
@@ -46,13 +48,22 @@ class BackupService:
 
 
 async def backup_parts(
-    backend: Backend, *, is_current: bool, unix_ms: int = 0, skip_missing: bool = False
+    backend: Backend,
+    *,
+    is_current: bool,
+    unix_ms: int = 0,
+    skip_missing: bool = False,
+    history: bool = False,
 ) -> AsyncGenerator[pb.BackupPart]:
     """Yield a backup of this node's applied state. `is_current` means that the caller has passed a
     read barrier. Close the generator when done. Raises CallError."""
     activity, state, values = backend.backups, backend.state, backend.state_machine.values
     if activity.running >= MAX_RUNNING:
         raise errors.busy(_RETRY_MS, f"node {backend.node_id} is taking {MAX_RUNNING} backups")
+    if history and state.level < COPY_LEVEL:
+        raise errors.level_too_low("a backup of the run history", state.level, COPY_LEVEL)
+    archive = ArchiveWriter(backend.history, state, values) if history else None
+    saved: set[bytes] = set()
     manifest = pb.BackupManifest(
         cluster_id=backend.cluster_id,
         node_id=backend.node_id,
@@ -72,7 +83,15 @@ async def backup_parts(
             yield pb.BackupPart(manifest=manifest)
             async with aclosing(copy.parts(read, activity.pace)) as parts:
                 async for part in parts:
-                    yield part
+                    if archive is not None:
+                        saved.update([value.key for value in part.values])
+                    if not part.digest:
+                        yield part
+        if archive is not None:  # a value that only the history has lost must not prevent backups
+            async with aclosing(archive.items(saved, partial(_read_available, values))) as batches:
+                async for items in batches:
+                    yield pb.BackupPart(history=items)
+        yield part  # the digest
     except ViewGivenUpError as error:
         cause = "the state changed faster than the backup could be written"
         raise errors.busy(_RETRY_MS, cause) from error

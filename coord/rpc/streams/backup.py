@@ -59,7 +59,10 @@ class _BackupStream(Stream):
         else:
             await self._catch_up()
         copy = backup_parts(
-            backend, is_current=not message.stale, skip_missing=message.skip_missing_values
+            backend,
+            is_current=not message.stale,
+            skip_missing=message.skip_missing_values,
+            history=message.history,
         )
         async with aclosing(copy) as parts:
             async for part in parts:

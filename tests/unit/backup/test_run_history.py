@@ -1,0 +1,62 @@
+"""The run history in backup files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from coord.backup.errors import DamagedBackupError
+from coord.backup.locations import open_backup
+from coord.backup.verify import verify
+from coord.client import BackupFailedError, Client
+from coord.rpc.services import backups
+from tests.support.history import finish
+from tests.support.rpc import local_node
+from tests.support.waiting import eventually
+from tests.unit.backup.test_schedule import Scheduled
+
+
+def runs_in(path: Path | str, alter=list) -> int | None:
+    """Verify a backup after altering the items of its history."""
+    with open_backup(str(path), None) as reader:
+        items = reader.history
+        reader.history = lambda: iter(alter(list(items())))
+        verify(reader)
+    return reader.history_runs
+
+
+@pytest.mark.parametrize(("settings", "runs"), [({}, 1), ({"backup_history": False}, None)])
+async def test_a_schedule_includes_the_history_by_default(tmp_path, settings, runs) -> None:
+    async with local_node() as local, Client(f"127.0.0.1:{local.server.port}") as client:
+        await finish(client)
+        node = Scheduled(local, tmp_path, **settings)
+        async with node.client:
+            await node.step(1)
+    assert [runs_in(path) for path in tmp_path.iterdir()] == [runs]
+
+
+async def test_verify_finds_missing_and_altered_parts(tmp_path) -> None:
+    async with local_node() as local, Client(f"127.0.0.1:{local.server.port}") as client:
+        await finish(client, payload=b"purged" * 300, retention_ms=1)
+        await eventually(lambda: not local.server.backend.state.tasks)
+        await finish(client, payload=b"in the state too" * 300)
+        assert runs_in((await client.backups.create(tmp_path)).path) is None
+        path = (await client.backups.create(tmp_path, history=True)).path
+    assert runs_in(path) == 2
+    for at in range(6):  # the start, a page, three values and the last page
+        for alter in (
+            lambda items, at=at: items[:at] + items[at + 1 :],
+            lambda items, at=at: [*items[:at], items[at][:-1], *items[at + 1 :]],
+        ):
+            with pytest.raises(DamagedBackupError, match="its run history is invalid"):
+                runs_in(path, alter)
+
+
+async def test_a_node_that_ignores_the_option_fails_the_backup(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(backups, "ArchiveWriter", lambda *_: None)
+    async with local_node() as local, Client(f"127.0.0.1:{local.server.port}") as client:
+        await finish(client)
+        with pytest.raises(BackupFailedError, match="cannot back up the run history"):
+            await client.backups.create(tmp_path, history=True)
+    assert not list(tmp_path.iterdir())
