@@ -7,6 +7,8 @@ sees it. No method waits for anything.
 
 from __future__ import annotations
 
+import logging
+import re
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -39,6 +41,12 @@ def margin_s(time_s: float) -> float:
     """Return how long before the end of a time a handler is told to stop: a second, or a tenth of
     that time if it is less, because neither clocks nor threads are exact."""
     return min(time_s / 10, _MAX_MARGIN_S)
+
+
+def loss_level(detail: str) -> int:
+    """Return the log level of a lost lease. Every hedge cancels a copy, so that is no warning."""
+    is_hedge = re.fullmatch(r"cancelled: its copy t\d+ finished first", detail)
+    return logging.INFO if is_hedge else logging.WARNING
 
 
 class CancelReason(StrEnum):

@@ -25,7 +25,7 @@ _MAX_SCHEMA_BYTES: Final = 65_536
 def declaration_of(signature: TaskSignature, options: Mapping[str, Any]) -> Declaration:
     """Return the declaration of a function with these resolved options."""
     message = pb.TaskType()
-    problems = {HEDGE: "only ctx.call and ctx.start hedge"} if options.get(HEDGE) else {}
+    problems: dict[str, str] = {}
     fixed = {name: value for name, value in options.items() if name not in _NOT_FIXED}
     labels = options.get("labels") or {}
     fixed["labels"] = {name: value for name, value in labels.items() if isinstance(value, str)}

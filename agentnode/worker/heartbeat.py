@@ -23,7 +23,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report
+from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report, loss_level
 from agentnode.base.outage import Outage
 from agentnode.base.ports import CoordError, HeartbeatItem, HeldTasksApi, ItemResult
 from agentnode.worker.lease_keeper_client import KeeperProcess
@@ -213,7 +213,8 @@ class Heartbeats:
             # The store answers the commit itself. Only its retries are pointless from here on.
             held.lost = True
             return
-        self._log.warning(
+        self._log.log(
+            loss_level(detail),
             "lease lost",
             **held.log_fields,
             fencing_token=held.claim.fencing_token,

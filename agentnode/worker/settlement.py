@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, cast
 
-from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask
+from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, loss_level
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -85,7 +85,8 @@ class Settlement:
         if isinstance(outcome, Suspended):
             return Ending("task waits", facts={"waits_for": outcome.waits_for})
         if held.lost:
-            return Ending("task dropped", logging.WARNING, {"reason": held.cancel_detail})
+            detail = held.cancel_detail
+            return Ending("task dropped", loss_level(detail), {"reason": detail})
         if isinstance(outcome, Done):
             return await self._commit(held, outcome)
         if isinstance(outcome, Restarted):
