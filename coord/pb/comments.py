@@ -119,7 +119,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Bulk.ApplyToTasks": "Applies an action to each of the listed tasks that still qualifies.",
     "coord.v1.Bulk.ApplyToWorkflows": "Applies an action to each of the listed workflows that still qualifies.",
     "coord.v1.Bulk.Find": "Examines the next tasks or workflows, oldest first, and returns those that an action would change.",
-    "coord.v1.BulkApplyResponse.failures": "Workflows that cannot be resumed.",
+    "coord.v1.BulkApplyResponse.failures": "Workflows that cannot be resumed, and tasks that would overlap a run of their schedule.",
     "coord.v1.BulkApplyResponse.processed": "How many of the leading IDs were processed, at least one. Send the others again.",
     "coord.v1.BulkFindRequest.after": "Paging: copy `next` from the previous response.",
     "coord.v1.BulkFindRequest.count_all": "Continue counting after `limit` matches, without returning their IDs.",

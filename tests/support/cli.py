@@ -47,6 +47,8 @@ class FakeClient:
         self.replies: dict[str, Any] = {
             "cluster.status": UnavailableError("no node", "UNREACHABLE"),
             "history.get": NotFoundError("no such run", "RUN_NOT_FOUND"),
+            "bulk.count": UnavailableError("no node", "UNREACHABLE"),
+            "limits.keys": [],
             "queues.task_types": [],
             "workers.list": [],  # no worker has declared an offer
         }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated, Any
 
@@ -17,6 +18,7 @@ from coord.client import (
     Breaker,
     Budget,
     Client,
+    CoordError,
     LimitInfo,
     LimitKey,
     NotFoundError,
@@ -254,8 +256,13 @@ async def get(cli: Remote, name: Name, key: Key = None) -> None:
     async with cli.client() as client:
         if key is not None:
             show_key(cli, await client.limits.get_key(name, key))
-        else:
-            show(cli, await client.limits.get(name))
+            return
+        limit = await client.limits.get(name)
+        show(cli, limit)
+        if limit.by and not cli.out.is_json:
+            with suppress(CoordError):  # an older cluster cannot list blocked keys
+                if await client.limits.keys(name, most=1, blocked=True):
+                    note(f"some keys are blocked; see `coord limit keys {name} --blocked`")
 
 
 @remote(app, "keys")

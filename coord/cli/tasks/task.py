@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -32,11 +33,13 @@ from coord.cli.tasks.views import (
 )
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
 from coord.cli.values import json_argument, payload_argument
-from coord.client import TaskState
+from coord.client import BulkAction, BulkPlan, CoordError, TaskFilter, TaskState
 from coord.terminal.options import whole
 from coord.terminal.text import counted
 
 app = group("task", "Tasks: submit, inspect, follow, wait for, cancel and retry.")
+
+_COUNT_MS = 2_000
 
 TaskId = Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")]
 Queue = Annotated[str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")]
@@ -243,16 +246,34 @@ async def redrive(
     cli: Remote,
     queue: Annotated[str, typer.Argument(metavar="QUEUE")],
     limit: Annotated[
-        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of tasks to requeue.")
     ] = 1_000,
 ) -> None:
     """Requeue the dead tasks of a queue with fresh attempts. This never resumes a workflow."""
     async with cli.client() as client:
+        dead = None
+        with suppress(CoordError):  # the count only explains the outcome
+            where = TaskFilter(queue=queue, states=[TaskState.DEAD])
+            dead = await client.bulk.count(BulkAction.RETRY, where, timeout_ms=_COUNT_MS)
         count = await client.tasks.redrive(queue, limit=limit)
     if cli.out.is_json:
         cli.out.json({"queue": queue, "redriven": count})
     else:
         cli.out.line(f"{counted(count, 'task')} requeued in {queue}")
+    if dead is not None:
+        _report_still_dead(dead, count, limit)
+
+
+def _report_still_dead(dead: BulkPlan, requeued: int, limit: int) -> None:
+    """`dead` was counted before the redrive, so tasks that have died again are not reported."""
+    for why, count in sorted(dead.excluded.items()):
+        note(f"{counted(count, 'task')} still dead: {why}")
+    if (left := dead.count - requeued) <= 0:
+        return
+    why = "a schedule's overlap policy allows one run at a time; repeat when it has finished"
+    if dead.count + sum(dead.excluded.values()) > limit:
+        why = f"only the oldest {limit:,} were considered; repeat the command, or raise --limit"
+    note(f"{counted(left, 'task')} still dead: {why}")
 
 
 @remote(app, "explain")

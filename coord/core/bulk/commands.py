@@ -33,7 +33,7 @@ from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.priority import PRIORITY_LEVEL, set_priority
 from coord.core.tasks.lifecycle.ending import cancel, forget
-from coord.core.tasks.lifecycle.readmitting import readmit
+from coord.core.tasks.lifecycle.readmitting import exclusive_run, readmit
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.retention import forget_completed
 from coord.core.tasks.tables import TaskTables
@@ -169,6 +169,7 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
     tasks, action, changed = tables.tasks, command.action, 0
     states = wanted_states(action, command.states, TASK_STATES)
     processed = 0
+    failures: list[tuple[str, Rejected]] = []
     for task_id in command.ids:
         if processed and (ctx.scans_left <= 0 or changed >= len(command.ids)):  # gangs add tasks
             break
@@ -182,16 +183,25 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
             and is_covered(action, command.revision, task)
             and command.queue in {"", task.queue[1]}
             and not 0 < command.unchanged_since < task.mod_revision
-            and not task_exclusion(tasks, action, task, ctx.level, command.priority)
         ):
-            if command.priority is None:
+            if task_exclusion(tasks, action, task, ctx.level, command.priority):
+                if action == Action.RETRY and (refused := _overlap(ctx, tasks, task)):
+                    failures.append((task_id, refused))
+            elif command.priority is None:
                 _change_task(ctx, tasks, task, command)
                 changed += 1
             else:
                 changed += set_priority(ctx, tasks, task, command.priority)
     if changed and action == Action.DELETE:
         ctx.next_revision()
-    return BulkApplied(processed, changed, (), ctx.revision)
+    return BulkApplied(processed, changed, tuple(failures), ctx.revision)
+
+
+def _overlap(ctx: Context, tables: TaskTables, task: Task) -> Rejected | None:
+    """Return the refusal of a run whose schedule is busy. The count cannot exclude such a run if
+    the action itself makes the schedule busy. Only level 9 and later have exclusive runs."""
+    run = exclusive_run(tables, task, ctx.level)
+    return None if run is None else tables.schedules.check(run)
 
 
 def _change_task(ctx: Context, tables: TaskTables, found: Task, command: BulkTasks) -> None:

@@ -55,7 +55,7 @@ def _busy(values: Values) -> str:
         return f"schedule {name!a} has a backfill in progress: wait for it, or cancel it first"
     return (
         f"run {values['run_id']} of schedule {name!a} has not finished, and the overlap policy "
-        "allows only one: wait for it, cancel it, or trigger with force (--force)"
+        "allows only one: wait for it, cancel it, or use `coord schedule trigger --force`"
     )
 
 
