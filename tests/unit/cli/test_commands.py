@@ -258,7 +258,8 @@ def test_submit_passes_every_option_on(cli: Cli, tmp_path: Path) -> None:
         *("--max-attempts", "7", "--max-lost-leases", "8", "--label", "a=1", "--label", "b=2"),
     )
     assert (result.code, result.out) == (0, "t5\n")
-    assert cli.client.calls == [
+    assert [name for name, *_ in cli.client.calls[1:]] == ["queues.task_types"] * 2  # to suggest
+    assert cli.client.calls[:1] == [
         (
             "tasks.submit",
             ("q", b"\x00\xff"),

@@ -28,7 +28,9 @@ from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock, JoinLock
 from coord.core.machine import Machine
-from coord.core.schedules.commands import ScheduledWorkflow
+from coord.core.mailboxes.settings import SetAgent
+from coord.core.schedules.commands import PutSchedule, ScheduledWorkflow
+from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import OpenSession, SessionOpened
@@ -93,6 +95,11 @@ MAY_CHANGE = {
     (JoinLock, "wait_ms"),
     (TaskSpec, "payload_form"),
     (ForkWorkflow, "values"),
+    # The leader adds these.
+    (SubmitTasks, "readings"),
+    (PutSchedule, "same_as"),
+    # A 0.3.0 node does not decode this field, and must compute the same digest.
+    *((command, "version") for command in (PutSchedule, SetAgent, SetLimit)),
     # A repetition may come from another span.
     (SubmitTasks, "traces"),
     *((command, "trace") for command in (ForkTask, ForkWorkflow, StartWorkflow)),
