@@ -73,6 +73,7 @@ def test_every_missing_field_is_refused(kind: str) -> None:
         "founders": [["n1", 1]],
         "scheme": "v1",
         "digest": "0a",
+        "reply": False,
     }
     flags = {"success", "reset", "forced", "granted", "done", "virgin", "votes", "committed"}
     message: dict[str, Any] = {"type": kind, "term": 1, "boot": 1, "number": 1}
