@@ -1,0 +1,45 @@
+"""etcdctl's streams survive the loss of the leader that serves them."""
+
+import asyncio
+import shutil
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from coord.client import Client
+from coord.localcluster import LocalCluster, free_base_port
+from tests.support.containers import output_of
+from tests.support.waiting import eventually
+
+
+@pytest.mark.long
+@pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed")
+async def test_a_watch_and_a_keep_alive_survive_leader_kills(tmp_path: Path) -> None:
+    cluster = LocalCluster(tmp_path / "c", 3, free_base_port(3))
+    with ExitStack() as stack:
+        stack.callback(cluster.down, 0)
+        await asyncio.to_thread(cluster.up)
+        etcdctl = ("etcdctl", f"--endpoints={','.join(cluster.endpoints)}")
+
+        def start(*words: str) -> Path:
+            path = tmp_path / words[0]
+            output = stack.enter_context(path.open("w"))
+            process = stack.enter_context(subprocess.Popen([*etcdctl, *words], stdout=output))
+            stack.callback(process.kill)
+            return path
+
+        lease = output_of(*etcdctl, "lease", "grant", "15").split()[1]
+        events, renewals = start("watch", "k", "--rev=1"), start("lease", "keep-alive", lease)
+        await eventually(renewals.read_text, 60)
+        async with Client(cluster.endpoints, timeout_ms=30_000) as client:
+            for node in cluster.node_ids:
+                if await asyncio.to_thread(cluster.wait_for_leader) != node:
+                    await client.cluster.transfer_leader(node)
+                await asyncio.to_thread(cluster.kill, node)
+                await client.kv.put("k", node)
+                await eventually(lambda node=node: node in events.read_text(), 60)
+                await asyncio.to_thread(cluster.start, node)
+        before = renewals.read_text().count("keepalived")
+        await eventually(lambda: renewals.read_text().count("keepalived") > before, 60)
