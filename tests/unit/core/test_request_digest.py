@@ -30,6 +30,7 @@ from coord.core.locks.commands import AcquireLock, JoinLock
 from coord.core.machine import Machine
 from coord.core.mailboxes.settings import SetAgent
 from coord.core.schedules.commands import PutSchedule, ScheduledWorkflow
+from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
@@ -51,6 +52,7 @@ from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.
 GIVEN: dict[str, Any] = {
+    "same_as": Timing(every_ms=1_000),
     "task": TaskSpec("q", b""),
     "workflow": ScheduledWorkflow("d"),
     "catch_up_ms": 1_000,
