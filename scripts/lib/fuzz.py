@@ -9,7 +9,6 @@ import argparse
 import hashlib
 import importlib.util
 import random
-import subprocess
 import sys
 import time
 import traceback
@@ -24,26 +23,29 @@ _MAX_BYTES: Final = 4_096
 
 def main() -> int:
     """Run the targets that the command line names. Return the exit code."""
-    from scripts.lib.fuzz_targets import TARGETS  # atheris must come first
-
     parser = argparse.ArgumentParser(prog="scripts/fuzz", description=__doc__)
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help=", ".join(TARGETS))
+    parser.add_argument("targets", nargs="*", metavar="TARGET", help="default: all")
     parser.add_argument("--seconds", type=int, default=60, help="for each target")
     parser.add_argument("--seed", type=int, default=0, help="of the random changes")
     given = parser.parse_args()
+    if _HAS_ATHERIS:
+        from scripts.lib import fuzz_atheris
+    from scripts.lib.fuzz_targets import TARGETS  # atheris must come first
+
     unknown = set(given.targets) - TARGETS.keys()
     if unknown:
         parser.error(f"no target {', '.join(sorted(unknown))}; there are {', '.join(TARGETS)}")
     failed = 0
     for name in given.targets or TARGETS:
         if _HAS_ATHERIS:
-            failed += not _run_atheris(name, given.seconds)
+            count, fault = fuzz_atheris.run(name, given.seconds, OUT)
         else:
             target = TARGETS[name]
             until = time.monotonic() + given.seconds
             runs, fault = mutate(target.run, list(target.seeds()), given.seed, until)
-            failed += fault is not None
-            _report(name, f"{runs} inputs", fault)
+            count = f"{runs} inputs"
+        failed += fault is not None
+        _report(name, count, fault)
     return 1 if failed else 0
 
 
@@ -80,16 +82,6 @@ def changed(chance: random.Random, seed: bytes) -> bytes:
             case _:
                 data[place:place] = data[: chance.randint(0, 64)]
     return bytes(data[:_MAX_BYTES])
-
-
-def _run_atheris(name: str, seconds: int) -> bool:
-    """Run one target in a process of its own, which ends with it. Return whether it is sound."""
-    command = [sys.executable, "-m", "scripts.lib.fuzz_atheris", name, str(seconds)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    lines = (done.stdout + done.stderr).splitlines()
-    runs = next((line for line in reversed(lines) if line.startswith("Done ")), "no inputs")
-    _report(name, f"{runs} (atheris)", None if not done.returncode else "\n".join(lines[-60:]))
-    return not done.returncode
 
 
 def _report(name: str, runs: str, fault: str | None) -> None:

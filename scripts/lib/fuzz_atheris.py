@@ -1,32 +1,40 @@
-"""One target under atheris: `python -m scripts.lib.fuzz_atheris TARGET SECONDS`. The process ends
-with the run, because libFuzzer does that."""
+"""Runs targets under atheris. Import this before coord, so that coord is instrumented.
+
+libFuzzer ends its process after a run, and instrumenting is slow, so each target runs in a fork."""
 
 from __future__ import annotations
 
 import hashlib
+import multiprocessing
+import os
 import sys
 from pathlib import Path
-from typing import Any
 
 import atheris
 
-with atheris.instrument_imports(include=["coord"]):
+with atheris.instrument_imports(include=["coord", "cronsim"]):
     from scripts.lib.fuzz_targets import TARGETS
 
-from scripts.lib.fuzz import OUT
 
-
-def main(name: str, seconds: str) -> None:
-    """Fuzz until the time is over, or a fault is found."""
-    target: Any = TARGETS[name]
-    corpus = OUT / name
+def run(name: str, seconds: int, out: Path) -> tuple[str, str | None]:
+    """Fuzz one target. Return libFuzzer's count of inputs, and the end of its log after a fault."""
+    corpus, log = out / name, out / f"{name}.log"
     corpus.mkdir(parents=True, exist_ok=True)
-    for seed in target.seeds():
+    for seed in TARGETS[name].seeds():
         Path(corpus, hashlib.sha256(seed).hexdigest()[:16]).write_bytes(seed)
-    options = [f"-max_total_time={seconds}", f"-artifact_prefix={OUT}/", "-max_len=4096"]
-    atheris.Setup([sys.argv[0], *options, str(corpus)], target.run)
+    options = [f"-max_total_time={seconds}", f"-artifact_prefix={out}/", "-max_len=4096"]
+    options += ["-timeout=30", str(corpus)]
+    child = multiprocessing.get_context("fork").Process(target=_fuzz, args=(name, options, log))
+    child.start()
+    child.join()
+    lines = log.read_text("utf-8", "replace").splitlines()
+    runs = next((line for line in reversed(lines) if line.startswith("Done ")), "stopped early")
+    return f"{runs} (atheris)", "\n".join(lines[-60:]) if child.exitcode else None
+
+
+def _fuzz(name: str, options: list[str], log: Path) -> None:
+    with log.open("wb") as file:
+        os.dup2(file.fileno(), sys.stdout.fileno())
+        os.dup2(file.fileno(), sys.stderr.fileno())
+    atheris.Setup([sys.argv[0], *options], TARGETS[name].run)
     atheris.Fuzz()
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

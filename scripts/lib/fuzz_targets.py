@@ -11,7 +11,13 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from coord.codec.commands import decode_request
-from coord.codec.envelope import EnvelopeItem, decode_envelope, encode_envelope, to_batch
+from coord.codec.envelope import (
+    EnvelopeItem,
+    NamespacedItem,
+    decode_envelope,
+    encode_envelope,
+    to_batch,
+)
 from coord.codec.errors import CodecError, SnapshotDamagedError
 from coord.codec.kinds import ROWS
 from coord.codec.principal import principal_in
@@ -46,6 +52,8 @@ from coord.wal.snapshot_format import SnapshotDecoder
 from coord.wal.snapshot_format import SnapshotFormatError as ContainerError
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
+from scripts.lib import fuzz_backups, fuzz_options, fuzz_web
+from tests.support.codec_samples import all_samples, bytes_of
 
 _GOLDEN: Final = Path(__file__).resolve().parents[2] / "tests" / "golden"
 _WORKFLOWS: Final = _GOLDEN.parents[1] / "examples" / "workflows"
@@ -141,9 +149,17 @@ def _frame_seeds() -> Iterable[bytes]:
         yield frame_header(payload) + payload
 
 
+def _request_seeds() -> Iterable[bytes]:
+    for kind, message, _ in all_samples():
+        yield bytes([_KINDS.index(kind)]) + bytes_of(message)
+
+
 def _entry_seeds() -> Iterable[bytes]:
     yield encode_envelope(1, 2, [])
     yield encode_envelope(1, 2, [EnvelopeItem(1, "user:ann", 3, 4, 0, b"")])
+    for kind, message, _ in all_samples():
+        item = NamespacedItem(int(kind), "user:ann", 3, 4, 0, bytes_of(message), "team")
+        yield encode_envelope(1, 2, [item])
 
 
 def _wal_seeds() -> Iterable[bytes]:
@@ -182,10 +198,15 @@ TARGETS: Final[dict[str, Target]] = {
     "handshakes": Target(
         _handshakes, lambda: (encode_hello(Hello("c", "n1", "n2", 1)), encode_welcome())
     ),
-    "requests": Target(_requests, lambda: [bytes([n]) + b"\x12\x01q" for n in range(len(_KINDS))]),
+    "requests": Target(_requests, _request_seeds),
     "entries": Target(_entries, _entry_seeds),
     "journal": Target(_wal, _wal_seeds),
     "snapshots": Target(_snapshots, _snapshot_seeds),
     "tokens": Target(_tokens, _token_seeds),
     "workflows": Target(_workflows, _workflow_seeds),
+    "backups": Target(fuzz_backups.run, fuzz_backups.seeds),
+    "json": Target(fuzz_web.run_json, fuzz_web.json_seeds),
+    "forms": Target(fuzz_web.run_form, fuzz_web.form_seeds),
+    "cron": Target(fuzz_options.run_cron, fuzz_options.cron_seeds),
+    "payloads": Target(fuzz_options.run_payload, fuzz_options.payload_seeds),
 }
