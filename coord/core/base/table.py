@@ -237,6 +237,9 @@ class Table(Generic[K, V]):
         before = len(records)
         keys = records.update(map(decode or self._decode, rows))
         invariant(len(records) == before + len(keys), "loaded keys are new", self.name)
+        # Sorting never compares a single key, and a view would repeat the key None forever.
+        first: Any = keys[0] if keys else 0
+        invariant(first <= first, "loaded keys have an order", self.name)  # noqa: PLR0124
         self._keys.update(keys)
         self.size = records.size
 

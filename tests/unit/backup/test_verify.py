@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from zlib import crc32
 
+import msgpack
 import pytest
 
 from coord.backup.errors import DamagedBackupError, NewerBackupError
@@ -55,4 +56,13 @@ def test_wrong_content_is_found(parts: dict) -> None:
 def test_a_newer_feature_level_asks_for_an_upgrade(parts: dict) -> None:
     parts["manifest"] = replace(parts["manifest"], level=HIGHEST_LEVEL + 1)
     with pytest.raises(NewerBackupError, match="upgrade coord"):
+        verify(reader_of(backup_bytes(**parts)))
+
+
+@pytest.mark.parametrize("key", [None, msgpack.Timestamp(1), float("nan")])
+def test_a_key_that_cannot_be_ordered_is_damage(parts: dict, key: object) -> None:
+    meta = (2, parts["manifest"].revision, 0, 0, parts["manifest"].level)
+    encoder = SnapshotEncoder(ListSource([("meta", meta), ("settings", (key, 0))]))
+    parts |= {"chunks": iter(encoder.next_chunk, None), "values": []}
+    with pytest.raises(DamagedBackupError, match=r"cannot be loaded: .*('<='|have an order)"):
         verify(reader_of(backup_bytes(**parts)))
