@@ -4,14 +4,22 @@ a released format must stay readable."""
 from __future__ import annotations
 
 import os
+import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from coord.backup.encryption import BackupKey
 from coord.backup.locations import open_backup
-from coord.backup.verify import load_state
+from coord.backup.verify import checked_history, load_state
+from coord.history.search import list_runs
+from coord.history.store import Store
+from coord.history.terms import Filter
 from tests.support.backups import MANIFEST, backup_of_tasks, verified
+from tests.support.disk_nodes import DiskNodes
+from tests.support.history import finish
+from tests.support.waiting import eventually
 
 HERE = Path(__file__).parent
 PAYLOADS = [b"small", b"large " * 400]
@@ -34,3 +42,32 @@ async def test_a_golden_backup_verifies(
         state = load_state(reader).state
     assert reader.manifest.created_unix_ms == MANIFEST.created_unix_ms
     assert (state.level, state.revision, len(state.tasks)) == (level, 3, 2)
+
+
+async def _backup_with_history(folder: Path) -> str:
+    """Back up a purged run with large values, and a failed one."""
+    async with DiskNodes(folder) as nodes, nodes.client() as client:
+        await nodes.serving()
+        await finish(client, payload=PAYLOADS[1], labels={"user": "bob"}, retention_ms=1)
+        await eventually(lambda: not nodes.nodes["n1"].server.backend.state.tasks)
+        await finish(client, error="card expired")
+        return (await client.backups.create(folder / "backups", history=True)).path
+
+
+async def test_a_golden_backup_restores_its_history(
+    pytestconfig: pytest.Config, tmp_path: Path
+) -> None:
+    path = HERE / "backup_v1_level9_history.backup"
+    if pytestconfig.getoption("--rewrite") and not path.exists():
+        shutil.move(await _backup_with_history(tmp_path / "source"), path)
+    verified(path, None)
+    with open_backup(path, None) as reader:
+        values = dict(checked_history(reader, set(), tmp_path / "history"))
+    assert (reader.history_runs, len(values)) == (2, 2)
+    # A node would evict these runs once they are older than the retention period.
+    with closing(Store(tmp_path / "history")) as store:
+        store.load()
+        failed, purged = list_runs(store, Filter(""), 10).heads
+        assert (failed.error, purged.labels) == ("card expired", (("user", "bob"),))
+        assert list_runs(store, Filter("", error="expired"), 10).heads == [failed]
+        assert list_runs(store, Filter("", labels=purged.labels), 10).heads == [purged]
