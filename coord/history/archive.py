@@ -24,6 +24,7 @@ from coord.history.history import History
 from coord.history.pages import Page, PageReader, Wanted
 from coord.history.records import HELD, Copied, DamagedError, unsealed
 from coord.history.store import ERRORS, Batch, Store
+from coord.runtime import errors
 from coord.runtime.state_copy import ReadValues
 from coord.values.front import Values
 from coord.values.port import count_within
@@ -34,6 +35,8 @@ _PAGE: Final = b"P"
 _VALUE: Final = b"V"  # then the key and the stored form, which is empty if the value is lost
 _VALUE_BYTES_AT_ONCE: Final = 512 * 1024
 _NEVER: Final = 1 << 62
+_READ_S: Final = 60.0
+_RETRY_MS: Final = 1_000
 
 
 class _Start(NamedTuple):
@@ -72,7 +75,12 @@ class ArchiveWriter:
         reader, now = PageReader(), asyncio.get_running_loop().time
         while True:
             began = now()
-            page = await self._history.read(partial(reader.read, wanted))
+            try:
+                async with asyncio.timeout(_READ_S):
+                    page = await self._history.read(partial(reader.read, wanted))
+            except TimeoutError as error:
+                why = f"cannot read the history: no response from the disk within {_READ_S:g} s"
+                raise errors.busy(_RETRY_MS, why) from error
             took_s = now() - began
             if page is not None:
                 held = HELD.iter_unpack(b"".join([one.row[7] for one in page.records]))

@@ -44,6 +44,10 @@ _LEVEL_TOO_LOW: Final = (
 )
 
 
+class _HistoryError(Exception):
+    """A backup failed after the state, while it read the run history."""
+
+
 def check_backup_settings(config: ServerConfig) -> None:
     """Raise BackupError if the destination or the key file can never work."""
     if config.backup_destination:
@@ -86,7 +90,7 @@ class BackupSchedule:
                 self._report(_LEVEL_TOO_LOW)
         elif self._due_slot() is not None and loop.time() >= self._retry_at:
             try:
-                await self._attempt()
+                problem = await self._attempt()
             except NotLeaderError:
                 self._reset_backoff()
             except (BackupError, CallError, ReplicationError) as error:
@@ -96,6 +100,8 @@ class BackupSchedule:
                 self._failed(f"unexpected {type(error).__name__}; see the leader's log")
             else:
                 self._clear()
+                if problem:
+                    self._report(problem)
 
     def _due_slot(self) -> int | None:
         now_ms = self._wall_ns() // 1_000_000
@@ -103,12 +109,13 @@ class BackupSchedule:
         done = backups_of(self._backend.state).slot_unix_ms
         return slot if slot > done or done > now_ms + _MAX_CLOCK_SKEW_MS else None
 
-    async def _attempt(self) -> None:
+    async def _attempt(self) -> str:
+        """Take the backup that is due. Return what it lacks and why, or ""."""
         backend, config = self._backend, self._config
         await backend.replicator.read_barrier()  # a new leader may not have applied the last slot
         slot = self._due_slot()
         if slot is None or backend.state.ctx.on_hold:
-            return
+            return ""
         if not backups_of(backend.state).series:
             await self._advance(secrets.token_hex(8), 0)
         series_id = backups_of(backend.state).series
@@ -116,7 +123,16 @@ class BackupSchedule:
         with closing(await asyncio.to_thread(open_destination, config.backup_destination)) as place:
             series = Series(place, backend.cluster_id, series_id)
             name = series.name_of(slot)
-            await self._store(place, series, name, key)
+            # Until an upgrade is complete, the previous release must be able to restore the file.
+            history, problem = config.backup_history and backend.state.level >= COPY_LEVEL, ""
+            try:
+                await self._store(place, series, name, key, history=history)
+            except _HistoryError as error:
+                await self._store(place, series, name, key, history=False)
+                problem = (
+                    f"the state was saved, but not the run history ({error}); check the disk of "
+                    f"node {backend.node_id}, or set backup_history = false"
+                )
             manifest = await asyncio.to_thread(series.read_back, name, key)
             record = pb.RecordBackupRequest(
                 revision=manifest.revision,
@@ -128,9 +144,10 @@ class BackupSchedule:
             self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
             for pruned in await asyncio.to_thread(series.prune, name, config.backup_keep):
                 self._log.info("backup.pruned", path=place.path(pruned))
+        return problem
 
     async def _store(
-        self, place: Destination, series: Series, name: str, key: BackupKey | None
+        self, place: Destination, series: Series, name: str, key: BackupKey | None, *, history: bool
     ) -> None:
         """Write the slot's file, unless an earlier attempt has done so."""
         if await asyncio.to_thread(place.exists, name):
@@ -141,21 +158,30 @@ class BackupSchedule:
             self._log.debug("backup.cleanup_failed", why=str(error))
         barrier = self._backend.replicator.read_barrier
         with suppress(BackupExistsError):
-            async with aclosing(self._parts_while_leading()) as parts:
+            async with aclosing(self._parts_while_leading(history)) as parts:
                 await save(parts, place, key, name=name, before_commit=barrier)
 
-    async def _parts_while_leading(self) -> AsyncGenerator[pb.BackupPart]:
+    async def _parts_while_leading(self, history: bool) -> AsyncGenerator[pb.BackupPart]:
         backend, leadership = self._backend, self._backend.leadership
         await backend.replicator.read_barrier()
         term, now_ms = leadership.term, self._wall_ns() // 1_000_000
-        # Until an upgrade is complete, the previous release must be able to restore the file.
-        history = self._config.backup_history and backend.state.level >= COPY_LEVEL
         copy = backup_parts(backend, is_current=True, unix_ms=now_ms, history=history)
-        async with aclosing(copy) as parts:
-            async for part in parts:
-                if not leadership.is_leader or leadership.term != term:
-                    raise NotLeaderError(leadership.leader_id)
-                yield part
+        in_history = False  # its first item arrives before anything is read from the disk
+        try:
+            async with aclosing(copy) as parts:
+                async for part in parts:
+                    if not leadership.is_leader or leadership.term != term:
+                        break
+                    in_history = bool(part.history)
+                    yield part
+                else:
+                    return
+        except Exception as error:
+            if not in_history:
+                raise
+            why = error.message if isinstance(error, CallError) else repr(error)
+            raise _HistoryError(why) from error
+        raise NotLeaderError(leadership.leader_id)
 
     async def _advance(self, series_id: str, slot: int) -> None:
         request = pb.AdvanceBackupScheduleRequest(series=series_id, slot_unix_ms=slot)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from coord.backup.errors import DamagedBackupError
 from coord.backup.locations import open_backup
 from coord.backup.verify import verify
 from coord.client import BackupFailedError, Client
+from coord.history import archive
 from coord.rpc.services import backups
 from tests.support.history import finish
 from tests.support.rpc import local_node
@@ -60,3 +62,30 @@ async def test_a_node_that_ignores_the_option_fails_the_backup(tmp_path, monkeyp
         with pytest.raises(BackupFailedError, match="cannot back up the run history"):
             await client.backups.create(tmp_path, history=True)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("cause", ["input/output error", "no response from the disk"])
+async def test_a_schedule_saves_the_state_if_the_history_is_unreadable(
+    tmp_path, monkeypatch, cause
+) -> None:
+    async def read(_: object) -> None:
+        if cause.startswith("no response"):
+            await asyncio.Event().wait()
+        raise OSError(cause)
+
+    async with local_node() as local, Client(f"127.0.0.1:{local.server.port}") as client:
+        await finish(client)
+        node = Scheduled(local, tmp_path)
+        async with node.client:
+            with monkeypatch.context() as patch:
+                patch.setattr(archive, "_READ_S", 0.01)
+                patch.setattr(local.server.history, "_read", read)
+                await node.step(1)
+            await node.step(1)  # the report outlasts a step with nothing to do
+            backup = (await client.cluster.status()).backup
+            assert backup.last_revision
+            assert backup.error.startswith("the state was saved, but not the run history")
+            assert cause in backup.error
+            await node.step(2)
+            assert not (await client.cluster.status()).backup.error
+    assert [runs_in(path) for path in sorted(tmp_path.iterdir())] == [None, 1]
