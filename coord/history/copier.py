@@ -58,9 +58,12 @@ class Copier:
         self._exhausted: dict[str, list[Gap]] = {}  # the periods of which a peer has nothing more
         self._losses = 0  # of the store; a further one makes `_exhausted` obsolete
         self._problems: dict[str, str] = {}
+        self._source = ""  # the peer whose pages are arriving
 
     def status(self) -> str:
         """Return why other nodes may have runs that this one still lacks, or ""."""
+        if self._source:  # a gap can close before the last page
+            return f"copying from {self._source}"
         peers = [one for one in self._link.others() if self._to_copy(one)]
         if not peers:
             return "checking for gaps" if self._history.has_unwritten_gaps else ""
@@ -104,7 +107,7 @@ class Copier:
                 log.warning("history.copy_failed", peer_id=peer_id, why=problem)
             self._problems[peer_id] = problem
         finally:
-            self._history.is_copying = False
+            self._source = ""
 
     async def _fill(self, peer_id: str, gap: Gap) -> None:
         """Copy what a peer has of a period. Return early if the store loses records meanwhile."""
@@ -117,7 +120,7 @@ class Copier:
             began = now()
             page = await self._copy_page(peer_id, Wanted(gap.from_ms, gap.to_ms, last))
             self._problems.pop(peer_id, None)
-            history.is_copying = True
+            self._source = peer_id
             lacking.update(page.gaps)
             done = gap._replace(from_ms=max(gap.from_ms, page.rest_ms + 1))
             await history.read(

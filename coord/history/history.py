@@ -60,7 +60,6 @@ class History(Part):
         self._jobs = self._gaps_in_writes = 0
         self._settings = HistorySettings()  # of the last batch
         self.usage = Usage()
-        self.is_copying = False  # pages from a peer are arriving
         # Until the store is loaded, it is unknown which values it refers to.
         self._loading = None if self._in_memory else machine.values.pin()
         machine.on_snapshot(lambda: self._flush(sync=True))

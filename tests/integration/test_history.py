@@ -9,7 +9,8 @@ from random import Random
 
 import pytest
 
-from coord.client import Client, Stale
+from coord.cli.exits import CommandError
+from coord.client import Client, CoordError, Stale
 from coord.client.erasure.eraser import Eraser
 from coord.client.erasure.planning import Selection
 from coord.history import copier, history
@@ -19,6 +20,7 @@ from coord.values import front
 from tests.support.backup_files import restore_into
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish, ids
+from tests.support.pages import Shell
 from tests.support.people import files_with
 from tests.support.value_machine import QUICK
 from tests.support.waiting import eventually
@@ -245,15 +247,32 @@ async def test_many_pages_are_copied_and_restored_within_the_budget(
         assert copied[:count] == restored[:count] == original[:count]
 
 
-async def test_an_erasure_is_not_planned_from_a_half_copied_history(tmp_path: Path) -> None:
-    async with DiskNodes(tmp_path) as nodes, nodes.client() as client:
+async def test_a_stalled_copy_stops_an_erasure_and_warns_of_a_removal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def unreachable(*_: object) -> bytes:
+        raise ConnectionError("it is not reachable")
+
+    async with DiskNodes(tmp_path, 3) as nodes, nodes.client() as client:
         await nodes.serving()
-        task_id = await finish(client, labels={"user": "annika"})
-        kept = nodes.nodes["n1"].server.history
-        kept.is_copying = True
-        erasing = asyncio.create_task(Eraser(client._core, Selection({"user": "annika"})).erase(0))
-        assert not (await asyncio.wait([erasing], timeout=0.5))[0]
-        assert await ids(client) == [task_id]
-        kept.is_copying = False
-        await erasing
+        shell = Shell(nodes.endpoints())
+        await finish(client, labels={"user": "annika"}, retention_ms=1)
+        await eventually(lambda: not nodes.nodes["n1"].server.backend.state.tasks)
+        await shell.run("coord erase --label user=nobody --yes --wait")  # leaves only snapshots
+        await nodes.stop("n3")
+        nodes.lose_disk("n3")
+        with monkeypatch.context() as patch:
+            patch.setattr(copier.Copier, "_ask", unreachable)
+            await nodes.serving("n3")
+            server = nodes.nodes["n3"].server
+            await eventually(lambda: server.replicator.status().role.value != "learner")
+            await eventually(lambda: "cannot copy" in server.backend.history_copy())
+            await client.cluster.transfer_leader("n3")
+            with pytest.raises((CommandError, CoordError), match=r"incomplete .cannot copy from"):
+                await shell.run("coord erase --label user=annika --yes --timeout-ms 1000")
+            await shell.run("coord member remove n1")
+            assert "warning: the run history of n3 is incomplete" in capsys.readouterr().err
+        assert "erased 1 " in await shell.run("coord erase --label user=annika --yes")
         assert await ids(client) == []
+        await shell.run("coord member remove n2")
+        assert "warning: the run history" not in capsys.readouterr().err

@@ -8,9 +8,9 @@ from typing import Annotated
 import typer
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import Column
+from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, is_endpoint, remote
-from coord.client import Member
+from coord.client import Client, CoordError, Member
 from coord.terminal.options import whole
 
 app = group("member", "Cluster membership.")
@@ -78,6 +78,7 @@ async def remove(cli: Remote, node: NodeArgument) -> None:
 
     The cluster refuses if the remaining reachable nodes would not form a majority."""
     async with cli.client() as client:
+        await _warn_about_copies(client, node)
         _show(cli, await client.cluster.remove_member(node))
 
 
@@ -101,11 +102,27 @@ async def replace(
     check_addresses(address, peer_address)
     async with cli.client() as client:
         if check_replacement(await client.cluster.members(), old, new, address, peer_address):
+            await _warn_about_copies(client, old)
             await client.cluster.remove_member(old)
             _say(cli, f"{old} was removed")
         await client.cluster.add_member(new, address, peer_address)
         _say(cli, f"{new} is a learner; start it if it is not running yet")
         _show(cli, await client.cluster.promote_member(new, timeout_ms=wait_ms))
+
+
+async def _warn_about_copies(client: Client, leaving: str) -> None:
+    """Warn if a remaining member may still need the run history of the one that leaves."""
+    try:
+        nodes = await client.cluster.diagnose()
+    except CoordError:  # an older release, or a role that may only change the members
+        return
+    for one in nodes:
+        if one.history_copy and one.id != leaving:
+            note(
+                f"warning: the run history of {one.id} is incomplete ({one.history_copy}), so the "
+                f"cluster loses any runs that only {leaving} has; wait for the history check of "
+                "'coord doctor' to pass before you remove another member"
+            )
 
 
 def check_addresses(address: str, peer_address: str) -> None:

@@ -59,11 +59,10 @@ class ErasureService:
             raise errors.level_too_low("coord erase", state.level, WIPE_LEVEL)
         tables = state.parts["erasure"]
         if request.kind == HISTORY:
-            if backend.history.is_copying:  # it may have a run, but not yet its labelled parent
-                why = "the leader is still copying the run history; try again when it has finished"
-                raise errors.busy(_COPY_RETRY_MS, why)
+            self._require_copied_history()
             span = request.after_revision, after[0] if after else 0
             page, cursor = await backend.history.read(partial(_history_page, wanted, *span))
+            self._require_copied_history()  # the read may have dropped a damaged segment
         elif request.kind == KEYS:
             used = [one for one in wanted.prefixes if has_keys(tables, one)]
             page, cursor = {key_text([one]): Found(one, matches=True) for one in used}, ""
@@ -71,6 +70,16 @@ class ErasureService:
             page, cursor = find_page(tables, wanted, KINDS[request.kind], after)
         records = [pb.Erasable(key=key, **found._asdict()) for key, found in page.items()]
         return backend.show(pb.FindErasableResponse(records=records, cursor=cursor))
+
+    def _require_copied_history(self) -> None:
+        """A plan made from an incomplete history would miss runs that other members have."""
+        status = self._backend.history_copy
+        if status is not None and (why := status()):
+            raise errors.busy(
+                _COPY_RETRY_MS,
+                f"the leader's run history is incomplete ({why}); start or remove any member that "
+                "is down, and try again when the history check of 'coord doctor' passes",
+            )
 
     async def status(self, call: Call) -> bytes:
         """Return how far each member has wiped its files."""
