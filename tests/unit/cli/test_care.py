@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -273,8 +274,13 @@ def test_a_new_node_may_take_over_the_addresses_of_the_old_one(
         for name in ("members", "remove_member", "add_member", "promote_member")
     }
     where = ["--address", address[0], "--peer-address", address[1]]
-    assert cli("member", "replace", "n1", "n9", *where).code == 0
-    verbs = ["members", "remove_member", "add_member", "promote_member"]
+    cli.client.replies["cluster.diagnose"] = [
+        SimpleNamespace(id=one, history_copy="copying from n3") for one in ("n1", "n2")
+    ]
+    result = cli("member", "replace", "n1", "n9", *where)
+    assert (result.code, result.err.count("\n")) == (0, 1)
+    assert result.err.startswith("warning: the run history of n2 is incomplete")
+    verbs = ["members", "diagnose", "remove_member", "add_member", "promote_member"]
     assert names(cli) == [f"cluster.{name}" for name in verbs]
 
 
