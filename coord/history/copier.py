@@ -155,7 +155,8 @@ class Copier:
                     raise ConnectionError("it is not reachable")
                 await asyncio.wait([reply], timeout=_POLL_S)
                 if reply.done():
-                    return reply.result()
+                    packed: bytes = reply.result()
+                    return packed
             raise TimeoutError(f"no response within {_ANSWER_S:g} s")
         finally:
             del self._replies[peer_id, request]

@@ -14,7 +14,9 @@ PATH = Path(__file__).parents[2] / "deploy/helm/coord/values.schema.json"
 
 def _rule(field: dict[str, Any]) -> dict[str, Any]:
     """Nodes also accept numbers, booleans and lists as strings, which `--set-string` produces."""
-    rule = {key: field[key] for key in ("enum", "minimum", "maximum") if key in field}
+    rule: dict[str, Any] = {
+        key: field[key] for key in ("enum", "minimum", "maximum") if key in field
+    }
     match field.get("type"):
         case "integer":
             return {"type": ["integer", "string"], "pattern": "^[0-9][0-9_]*$", **rule}

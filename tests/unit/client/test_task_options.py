@@ -164,4 +164,5 @@ def test_the_command_line_passes_every_option_on(
         arguments += WRITTEN.get(name) or [option, text]
     cli("task", "submit", "-q", "q", *arguments)
     passed = {**ALL, "requires": [*ALL["requires"]], "refuse_infeasible": False}
-    assert cli.client.calls == [("tasks.submit", ("q", b""), passed)]
+    writes = [call for call in cli.client.calls if call[0] != "queues.task_types"]
+    assert writes == [("tasks.submit", ("q", b""), passed)]
