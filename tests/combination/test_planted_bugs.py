@@ -104,7 +104,7 @@ BUGS = {
     ),
     "the_sum_of_charges_is_the_amount_spent": (
         "child+budget+crash",
-        f"{LIFECYCLE}.inheriting.missing_labels",
+        f"{LIFECYCLE}.inheriting.inherited_labels",
         returns({}),
     ),
     "tasks_start_no_faster_than_their_rate": ("submit+rate+crash", *created_with(demands=None)),
@@ -121,7 +121,7 @@ BUGS = {
     ),
     "a_tenant_without_budget_starts_nothing": (
         "child+allowance+crash",
-        f"{LIFECYCLE}.inheriting.missing_labels",
+        f"{LIFECYCLE}.inheriting.inherited_labels",
         returns({}),
     ),
     "a_changed_priority_applies": (

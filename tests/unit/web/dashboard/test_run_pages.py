@@ -307,8 +307,10 @@ async def test_a_reader_sees_everything_and_changes_nothing() -> None:
         before = await show.client.tasks.list(limit=1_000)
         for url in urls:
             assert (await d.get(url)).forms == []
-        fields = {"name": "x", "node": "outline", "priority": "1"}
         for action in actions:
+            fields = {"name": "x", "node": "outline"}
+            if "/priority" in action:
+                fields["priority"] = "1"
             await d.act(
                 action, status=403, **{k: v for k, v in fields.items() if f"{k}=" not in action}
             )
