@@ -143,7 +143,7 @@ class Copier:
                 if await history.merge(page):
                     return page
             await asyncio.sleep(_BEHIND_S)
-        raise ConnectionError("it is behind this node, or cannot read its history")
+        raise ConnectionError("it lags this node, or cannot read its history")
 
     async def _ask(self, peer_id: str, wanted: Wanted) -> bytes:
         request = secrets.randbits(62)  # a reply may be to a request from before a restart
