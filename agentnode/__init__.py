@@ -36,7 +36,7 @@ from agentnode.replay.events import Event
 from agentnode.runners.command import ExecRunner
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.sdk.agent import Agent, Context
-from agentnode.sdk.budgets import Budget, micro
+from agentnode.sdk.budgets import Budget, WorkflowBudget, micro
 from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.handles import Handle, as_completed, gather
 from agentnode.sdk.keys import key
@@ -95,6 +95,7 @@ __all__ = [
     "WaitTimeoutError",
     "Worker",
     "WorkerConfig",
+    "WorkflowBudget",
     "WorkflowEnd",
     "WorkflowFunction",
     "WorkflowHandle",

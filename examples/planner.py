@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import asyncio
 
-from agentnode import Agent, Budget, Context, Node, micro, minutes
-from coord.client import Budget as LimitBudget
-from coord.client import Client, WorkflowFailedError
+from agentnode import Agent, Context, Node, WorkflowBudget, micro, minutes
+from coord.client import Client, LimitBudget, WorkflowFailedError
 from examples.playground import playground
 
 BUDGET = "investigate/budget"  # the workflow's name followed by "/budget"
@@ -54,7 +53,9 @@ async def sum_up(answers: list[str]) -> str:
     return ", ".join(answers)
 
 
-@agent.workflow(deadline=minutes(10), budget=Budget(usd="0.05"), max_tasks=50, max_repeats=3)
+@agent.workflow(
+    deadline=minutes(10), budget=WorkflowBudget(usd="0.05"), max_tasks=50, max_repeats=3
+)
 def investigate(question: str) -> Node[str]:
     return look_into.node(question)
 

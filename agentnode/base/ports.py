@@ -9,7 +9,6 @@ from typing import Any, Protocol
 
 from coord.client import (
     Breaker,
-    Budget,
     Charges,
     ClaimedTask,
     CoordError,
@@ -26,6 +25,7 @@ from coord.client import (
     JournalResult,
     JournalState,
     JournalWrite,
+    LimitBudget,
     LimitInfo,
     LostTask,
     NewToken,
@@ -247,7 +247,7 @@ class NamedLimitsApi(Protocol):
         *,
         slots: int | None = None,
         rate: Rate | None = None,
-        budget: Budget | None = None,
+        budget: LimitBudget | None = None,
         breaker: Breaker | None = None,
         by: str = "",
     ) -> object: ...

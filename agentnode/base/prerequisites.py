@@ -13,7 +13,7 @@ from agentnode.base.ports import BlobsApi, CoordError, DefinitionsApi, NamedLimi
 from agentnode.base.spending import BUDGET
 from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.version import running_version
-from coord.client import Budget, NotFoundError, PermissionDeniedError, Rate
+from coord.client import LimitBudget, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
 from coord.pb.workflow_pb2 import WorkflowDefinition
 
@@ -128,7 +128,7 @@ async def _define_budget(client: Client, workflow: str, amount: int) -> None:
     try:
         found = await client.limits.get(name)
     except NotFoundError:
-        await client.limits.set(name, budget=Budget(amount), by=f"workflow:{workflow}")
+        await client.limits.set(name, budget=LimitBudget(amount), by=f"workflow:{workflow}")
         return
     if found.budget is not None and found.budget.amount != amount:
         warn_once_per_process(

@@ -11,7 +11,7 @@ from typing import Any, Concatenate, Literal, Unpack, overload
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
-from agentnode.sdk.budgets import Budget
+from agentnode.sdk.budgets import WorkflowBudget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.declaring import declaration_of
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R, TaskFunction
@@ -330,7 +330,7 @@ class WorkflowDeclaration:
         name: str,
         connections: Connections,
         options: Mapping[str, Any],
-        budget: Budget | None,
+        budget: WorkflowBudget | None,
         registry: Registry,
     ) -> None:
         self._registry = registry

@@ -1,4 +1,4 @@
-"""Workflow budgets: `@agent.workflow(budget=Budget(usd="2"))`."""
+"""Workflow budgets: `@agent.workflow(budget=WorkflowBudget(usd="2"))`."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import Final
 _MICRO: Final = 1_000_000
 
 
-class Budget:
-    """The amount that each run of a workflow may spend, either as money, `Budget(usd="2")`, or in
-    whole units of your choice such as tokens, `Budget(100_000)`. Money is counted in millionths;
-    see `micro`.
+class WorkflowBudget:
+    """The amount that each run of a workflow may spend: money, as in `WorkflowBudget(usd="2")`, or
+    whole units of your choice such as tokens, as in `WorkflowBudget(100_000)`. Money is counted in
+    millionths; see `micro`.
 
     Tasks report their spending with `ctx.charge("research/budget", micro("0.02"))`, where
     "research" is the workflow's name. Once the budget is exhausted, none of the run's tasks start
@@ -21,14 +21,18 @@ class Budget:
     def __init__(self, amount: int = 0, *, usd: str = "") -> None:
         if bool(amount) == bool(usd):
             raise TypeError(
-                'a budget must be Budget(100_000), in units of your choice, or Budget(usd="2")'
+                "a budget must be WorkflowBudget(100_000), in units of your choice,"
+                ' or WorkflowBudget(usd="2")'
             )
         self.amount = micro(usd) if usd else amount
         if self.amount <= 0:
             raise ValueError("a budget of 0 would prevent any task from starting")
 
     def __repr__(self) -> str:
-        return f"Budget({self.amount})"
+        return f"WorkflowBudget({self.amount})"
+
+
+Budget = WorkflowBudget  # its name in released programs
 
 
 def micro(money: str) -> int:

@@ -15,7 +15,7 @@ from agentnode.handler.draft import Draft, current, drawing
 from agentnode.handler.parenthood import held_by_handler, submit_as_child
 from agentnode.handler.registry import Registry
 from agentnode.handler.results import Results, packed
-from agentnode.sdk.budgets import Budget
+from agentnode.sdk.budgets import WorkflowBudget
 from agentnode.sdk.computed import workflow_keys
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.fields import TypedInput
@@ -52,7 +52,7 @@ class WorkflowOptions(TypedDict, total=False):
     """The keyword options of a workflow."""
 
     deadline: Duration  # measured from the start; unfinished nodes are then cancelled
-    budget: Budget
+    budget: WorkflowBudget
     concurrency: Concurrency | int  # limits concurrent runs; a number applies to all inputs
     fairness: Key  # the tenant of all its tasks
     max_tasks: int
@@ -101,7 +101,7 @@ class WorkflowFunction(Generic[P, R]):
         name: str,
         connections: Connections,
         options: Mapping[str, Any],
-        budget: Budget | None = None,
+        budget: WorkflowBudget | None = None,
         registry: Registry | None = None,
     ) -> None:
         functools.update_wrapper(cast("Callable[..., Any]", self), function)

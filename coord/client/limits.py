@@ -8,7 +8,7 @@ from typing import Final
 
 from coord.client.context import ClientContext
 from coord.client.deployments import declarer
-from coord.client.scheduling_types import Breaker, Budget, Charges, LimitInfo, LimitKey, Rate
+from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError, UnimplementedError
 from coord.client.transport.stale import Stale
@@ -55,7 +55,7 @@ class Limits:
         *,
         slots: int | None = None,
         rate: Rate | None = None,
-        budget: Budget | None = None,
+        budget: LimitBudget | None = None,
         breaker: Breaker | None = None,
         by: str = "",
         timeout_ms: int | None = None,
@@ -68,11 +68,12 @@ class Limits:
         called a key: `slots=1, by="user"` runs one task per user at a time. Tasks without the label
         share one key.
         """
-        for given, kind in (rate, Rate), (budget, Budget), (breaker, Breaker):
+        parts = ("rate", rate, Rate), ("budget", budget, LimitBudget), ("breaker", breaker, Breaker)
+        for part, given, kind in parts:
             if given is not None and not is_dataclass(given):
                 actual = f"{type(given).__module__.partition('.')[0]}.{type(given).__name__}"
                 raise TypeError(
-                    f"{kind.__name__.lower()} must be a coord.client.{kind.__name__}, "
+                    f"{part} must be a coord.client.{kind.__name__}, "
                     f"not {actual.removeprefix('builtins.')}"
                 )
 
@@ -298,7 +299,7 @@ def _limit(info: pb.LimitInfo) -> LimitInfo:
         slots=info.slots if info.HasField("slots") else None,
         in_use=info.in_use,
         rate=Rate(rate.count, rate.period_ms, rate.burst) if info.HasField("rate") else None,
-        budget=Budget(budget.amount, budget.period_ms) if info.HasField("budget") else None,
+        budget=LimitBudget(budget.amount, budget.period_ms) if info.HasField("budget") else None,
         spent=info.spent,
         breaker=Breaker(one.failures_permille, one.min_calls, one.open_ms, one.window_ms)
         if info.HasField("breaker")

@@ -37,7 +37,7 @@ class Charges:
 
 
 @dataclass(frozen=True, slots=True, init=False)
-class Budget:
+class LimitBudget:
     """The amount that may be spent per period of wall-clock time, in whole units of your choice.
     With a period of 0, the budget never resets."""
 
@@ -46,6 +46,9 @@ class Budget:
 
     def __init__(self, amount: int, period_ms: Duration = 0) -> None:
         _set_fields(self, amount=amount, period_ms=to_ms(period_ms))
+
+
+Budget = LimitBudget  # its name in released programs
 
 
 @dataclass(frozen=True, slots=True, init=False)
@@ -83,7 +86,7 @@ class LimitInfo:
     slots: int | None
     in_use: int  # units held by running tasks
     rate: Rate | None
-    budget: Budget | None
+    budget: LimitBudget | None
     spent: int  # budget spent in the current period
     breaker: Breaker | None
     breaker_state: str  # closed, open or half_open; empty without a breaker

@@ -13,12 +13,12 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from agentnode import (
     Agent,
     ApprovalRejectedError,
-    Budget,
     Concurrency,
     Context,
     Node,
     Result,
     WaitTimeoutError,
+    WorkflowBudget,
     days,
     key,
 )
@@ -194,7 +194,7 @@ async def answer(ctx: Context, chat: Chat, case: Case, letter: str | None) -> st
     return await model.stream(ctx, chat.prompt(instructions))
 
 
-@agent.workflow(budget=Budget(20_000), deadline=days(7))  # the budget counts tokens
+@agent.workflow(budget=WorkflowBudget(20_000), deadline=days(7))  # the budget counts tokens
 def support(chat: Chat) -> Node[str]:
     case = investigate.node(chat, triage.node(chat))
     letter = refund.node(chat, case).when(case.facts["refund"])

@@ -16,9 +16,9 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import (
     Breaker,
-    Budget,
     Client,
     CoordError,
+    LimitBudget,
     LimitInfo,
     LimitKey,
     NotFoundError,
@@ -194,7 +194,7 @@ async def set_limit(
             name,
             slots=slots,
             rate=wanted_rate,
-            budget=Budget(budget, budget_ms) if budget else None,
+            budget=LimitBudget(budget, budget_ms) if budget else None,
             breaker=Breaker(breaker, min_calls, open_ms, window_ms) if breaker else None,
             by=by,
         )
@@ -454,6 +454,6 @@ def rate_text(rate: Rate) -> str:
     return f"{rate.count}/{unit}, burst {rate.burst}"
 
 
-def budget_text(budget: Budget, spent: int | None) -> str:
+def budget_text(budget: LimitBudget, spent: int | None) -> str:
     per = f" per {period_text(budget.period_ms)}" if budget.period_ms else ""
     return f"{'' if spent is None else f'{spent} of '}{budget.amount}{per}"

@@ -9,7 +9,7 @@ import builtins
 
 from coord.client import limits as _async
 from coord.client.limits import PAGE_LIMITS
-from coord.client.scheduling_types import Breaker, Budget, Charges, LimitInfo, LimitKey, Rate
+from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask
@@ -31,7 +31,7 @@ class Limits:
         *,
         slots: int | None = None,
         rate: Rate | None = None,
-        budget: Budget | None = None,
+        budget: LimitBudget | None = None,
         breaker: Breaker | None = None,
         by: str = "",
         timeout_ms: int | None = None,

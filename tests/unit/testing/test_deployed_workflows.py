@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 import agentnode
-from coord.client import Client, NotFoundError, PermissionDeniedError
+from agentnode.replay.snapshots import loaded
+from coord.client import Client, LimitBudget, NotFoundError, PermissionDeniedError
 from coord.testing import LocalCluster
 from tests.support.pages import Shell
 
@@ -59,10 +60,17 @@ async def test_a_stored_function_needs_only_the_right_to_start(
 
 
 @pytest.mark.parametrize(
-    ("given", "actual"), [(agentnode.Budget(5), "agentnode.Budget"), (5, "int")]
+    ("given", "actual"), [(agentnode.Budget(5), "agentnode.WorkflowBudget"), (5, "int")]
 )
 async def test_a_limit_names_the_budget_class_that_it_takes(
     cluster: LocalCluster, given: Any, actual: str
 ) -> None:
-    with pytest.raises(TypeError, match=f"budget must be a coord.client.Budget, not {actual}$"):
+    with pytest.raises(
+        TypeError, match=f"budget must be a coord.client.LimitBudget, not {actual}$"
+    ):
         await cluster.client.limits.set("tokens", budget=given)
+
+
+def test_the_former_names_of_the_budget_classes_still_load() -> None:
+    assert loaded("agentnode.sdk.budgets:Budget") is agentnode.WorkflowBudget is agentnode.Budget
+    assert loaded("coord.client.scheduling_types:Budget") is LimitBudget

@@ -7,7 +7,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Final
 
-from coord.client import Breaker, Budget, LimitInfo, Rate
+from coord.client import Breaker, LimitBudget, LimitInfo, Rate
 from coord.web.dashboard.reading import optional, paged, readable
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
@@ -104,7 +104,7 @@ async def _set(visit: Visit, name: str) -> None:
         name,
         slots=visit.number("slots"),
         rate=None if count is None else Rate(count, period_ms, visit.number("burst") or 0),
-        budget=None if amount is None else Budget(amount, budget_ms),
+        budget=None if amount is None else LimitBudget(amount, budget_ms),
         breaker=_breaker(visit),
         by=visit.text("by"),
     )
