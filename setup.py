@@ -76,7 +76,10 @@ def extensions() -> list[Extension]:
     paths = sorted(path for path in (COPY / CORE).rglob("*.py") if path.name != "__init__.py")
     paths += [COPY / "coord" / "codec" / f"{name}.py" for name in CODEC]
     for path in paths:
-        path.write_text(with_constructors(path.read_text(encoding="utf-8")), encoding="utf-8")
+        source = path.read_text(encoding="utf-8")
+        # mypyc supports only the standard decorator.
+        source = source.replace("from coord.records import", "from dataclasses import")
+        path.write_text(with_constructors(source), encoding="utf-8")
     # The packages that other modules need are not installed while this is built.
     sources = ["--follow-imports=silent", *map(str, paths)]
     # One C file for each module: a single one of 38 MB takes the compiler a third longer.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import concurrent.futures
 import traceback
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import cast
 
@@ -22,6 +21,7 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from coord.pb.workflow_pb2 import Commit
+from coord.records import dataclass
 
 # The store accepts 16 KiB, but people have to read the error.
 MAX_ERROR_BYTES = 8_192

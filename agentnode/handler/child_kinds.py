@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from agentnode.base.prerequisites import NOTHING, Prerequisites, limits_defined
@@ -23,6 +23,7 @@ from coord.client import (
 )
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.workflows import Workflows
+from coord.records import dataclass
 from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
 

@@ -15,7 +15,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from pydantic import GetCoreSchemaHandler
@@ -26,6 +26,7 @@ from agentnode.base.values import ValueType
 from agentnode.handler.workflow_input import Given
 from coord.client import Delivery, LockGrant, NewMessage
 from coord.client.serializer.schemas import VIEW
+from coord.records import dataclass
 from coord.workflow.arguments import json_list
 
 if TYPE_CHECKING:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from agentnode.base.held import HeldTask
@@ -17,6 +16,7 @@ from agentnode.base.services import ContextServices
 from agentnode.errors import PermanentError
 from coord.client import PayloadForm
 from coord.pb.workflow_pb2 import Argument, NodeInput
+from coord.records import dataclass
 from coord.workflow.arguments import field_of, grouped, joined, json_list
 
 _PAGE: Final = 1_000

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import base64
 import json
-from dataclasses import dataclass
 from typing import Any
 
 from agentnode.base.ports import KvApi
 from agentnode.errors import TaskCancelledError, UnfinishedSideEffectError
+from coord.records import dataclass
 
 _PREFIX = "agentnode/effects/"
 _MAX_NAME_BYTES = 1_024

@@ -8,7 +8,7 @@ import functools
 import math
 import typing
 from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, asdict, dataclass
+from dataclasses import KW_ONLY, asdict
 from typing import Any, Final, Literal, TypeVar
 
 import pydantic
@@ -18,6 +18,7 @@ from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
 from coord.client.tasks.needs import strategy_of
+from coord.records import dataclass
 from coord.task_options.table import OPTIONS
 from coord.workflow.expressions import Placeholder
 

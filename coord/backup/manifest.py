@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, field, fields
 from typing import Any, Final, TypeVar
+
+from coord.records import dataclass
 
 QUORUM: Final = "quorum"
 SURVIVOR: Final = "survivor"

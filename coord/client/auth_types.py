@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from coord.audit_chain import chain_hash
+from coord.records import dataclass
 
 VERBS: Final = ("read", "submit", "work", "write", "manage", "start", "use")
 THINGS: Final = (

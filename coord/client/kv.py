@@ -7,7 +7,6 @@ lost response neither writes twice nor fails a comparison because of its own fir
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass
 from typing import Literal
 
 from coord.client.context import ClientContext
@@ -21,6 +20,7 @@ from coord.client.transport.stale import Stale
 from coord.client.types import DeleteResult, KeyValue, KeyVersion, PutResult, RangeResult, TxnResult
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import key_history_pb2
+from coord.records import dataclass
 
 _SERVICE = "/etcdserverpb.KV/"
 GET_KEY = ClientMethod(_SERVICE + "Range", pb.RangeRequest, pb.RangeResponse)

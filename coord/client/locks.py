@@ -6,7 +6,6 @@ import asyncio
 import builtins
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping
-from dataclasses import dataclass
 
 from coord.client.lost import LostEvent
 from coord.client.primitives.fences import Fence
@@ -19,6 +18,7 @@ from coord.client.transport.stale import Stale
 from coord.client.types import LockInfo, LockWaiter
 from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True, eq=False)

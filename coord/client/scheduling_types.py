@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from coord.client.durations import Duration, Share, to_ms, to_permille
+from coord.records import dataclass
 
 
 def _set_fields(frozen: object, **values: int) -> None:

@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from types import TracebackType
 
 from coord import clock
@@ -36,6 +36,7 @@ from coord.client.transport.errors import (
 from coord.client.transport.retry import Caller, Deadline, given_up
 from coord.pb import common_pb2
 from coord.pb import session_pb2 as pb
+from coord.records import dataclass
 
 _SERVICE = "/coord.v1.Sessions/"
 OPEN_SESSION = ClientMethod(_SERVICE + "Open", pb.OpenSessionRequest, pb.OpenSessionResponse)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, Field, dataclass, field, fields
+from dataclasses import MISSING, Field, field, fields
 from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar
@@ -20,6 +20,7 @@ from coord.client.scheduling_types import Blocker
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.transport.errors import CoordError
 from coord.pb.workflow_pb2 import WorkflowPart
+from coord.records import dataclass
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import NamedTuple
 
 from coord.pb import workflow_pb2 as pb
+from coord.records import dataclass
 
 FactValue = str | int | float | bool  # attributes cannot be floats
 """The value of a fact or an attribute."""

@@ -5,7 +5,6 @@ successor."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -25,6 +24,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

@@ -4,13 +4,14 @@ segment stores it, in the same transaction as its records."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple, field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 import msgpack
 
 from coord.history.records import sealed, unsealed
+from coord.records import dataclass
 
 _MAX_GAPS: Final = 100
 _JOINED_MS: Final = 2_000  # gaps of one reason that are closer than this become one

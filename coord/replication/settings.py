@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from coord.records import dataclass
 from coord.replication.election import ElectionTimes
 from coord.replication.port import Member
 

@@ -12,10 +12,11 @@ import contextlib
 import json
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import field, fields, replace
 from pathlib import Path
 from typing import Any, Final
 
+from coord.records import dataclass
 from coord.security.identity import NODE_NAME
 from coord.security.private_files import exposure_advice, is_exposed, replace_file
 from coord.security.tokens import fingerprint_in, fingerprints_in

@@ -4,9 +4,9 @@ snapshots. It does no I/O itself, so the simulator runs it too."""
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
 
+from coord.records import dataclass
 from coord.values.front import Values
 from coord.values.repair import Repair
 from coord.values.scrub import Scrub

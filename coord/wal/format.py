@@ -29,9 +29,10 @@ damaged later.
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from enum import IntEnum
 from zlib import crc32
+
+from coord.records import dataclass
 
 FORMAT_VERSION = 1
 SEGMENT_MAGIC = b"COORDWAL"

@@ -17,8 +17,9 @@ import itertools
 import posixpath
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from coord.records import dataclass
 from coord.wal.errors import StorageDamagedError
 from coord.wal.filesystem import FileSystem
 from coord.wal.format import (

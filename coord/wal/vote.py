@@ -26,10 +26,10 @@ Files of older versions have a single sealed value. The first store replaces the
 from __future__ import annotations
 
 import posixpath
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+from coord.records import dataclass
 from coord.wal.errors import DiskFullError, StorageDamagedError
 from coord.wal.filesystem import FileSystem
 from coord.wal.io import (

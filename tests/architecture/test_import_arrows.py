@@ -14,7 +14,14 @@ ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
 # Any room may import these.
-SHARED = ("coord.escapes", "coord.pb", "coord.pointers", "coord.task_options", "coord.textfiles")
+SHARED = (
+    "coord.escapes",
+    "coord.pb",
+    "coord.pointers",
+    "coord.records",
+    "coord.task_options",
+    "coord.textfiles",
+)
 # Longest prefix wins. A room may import itself, the shared ones, and what is listed.
 ROOMS: dict[str, tuple[str, ...]] = {
     "coord": (),
@@ -27,6 +34,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.pb": (),
     "coord.pointers": (),
     "coord.ratelimit": (),
+    "coord.records": (),
     "coord.task_options": (),
     "coord.textfiles": (),
     "coord.escapes": (),

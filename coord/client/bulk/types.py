@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
 from coord.client.types import TaskState
 from coord.client.workflow_types import Between, FactValue, WorkflowState
+from coord.records import dataclass
 
 
 class BulkAction(StrEnum):

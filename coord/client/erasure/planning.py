@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from coord.pb.erasure_pb2 import Erasable
+from coord.records import dataclass
 
 SOURCES: Final = ("declarations", "schedules", "agents", "mailboxes", "topics")
 """These start runs, so they are removed first."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from coord.client.journal_types import JournalEntry
 from coord.client.workflow_types import Workflow, WorkflowEvent
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,6 @@ import asyncio
 import builtins
 import contextlib
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from typing import Final
 
 from coord import clock
@@ -16,6 +15,7 @@ from coord.client.lost import LostEvent
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import ClientClosedError, CoordError, NotFoundError
 from coord.pb import etcd_rpc_pb2 as pb
+from coord.records import dataclass
 
 _SERVICE: Final = "/etcdserverpb.Lease/Lease"
 GRANT = ClientMethod(_SERVICE + "Grant", pb.LeaseGrantRequest, pb.LeaseGrantResponse)

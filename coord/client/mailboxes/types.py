@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final
 
 from coord.client.transport.errors import TaskFailedError
+from coord.records import dataclass
 
 TOPIC_PREFIX: Final = "mailbox/"
 SUBSCRIPTION: Final = "mailbox"

@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from coord import clock
@@ -46,6 +46,7 @@ from coord.client.transport.errors import (
 from coord.client.transport.retry import Deadline
 from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
+from coord.records import dataclass
 
 _MAX_NAME_BYTES = 240  # leaves room for the number behind it
 _GIVE_UP_AGAIN_S = 0.2

@@ -16,7 +16,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Collection, Coroutine, Sequence
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, cast
 
@@ -41,6 +40,7 @@ from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, BACKO
 from coord.client.types import EndingTask, LostTask
 from coord.pb import task_pb2 as pb
 from coord.pb import work_pb2
+from coord.records import dataclass
 
 # The number of sequences given to the node in advance, so that it need not wait before it claims
 # again.

@@ -5,7 +5,6 @@ A named blob has the access rules of the key with the same name."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from coord.core.attachments.state import BlobTables, check, make_tables, rebuild, tables_size
@@ -34,6 +33,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.operations.common import span_of_workflow, workflow_here
 from coord.core.workflows.state.records import TERMINAL
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES, MAX_VALUE_BYTES, pointer_to
+from coord.records import dataclass
 
 _HASHED_BYTES_A_US: Final = 400
 

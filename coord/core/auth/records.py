@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Span
 from coord.core.base.table import GivenRow, Row
+from coord.records import dataclass
 
 ALL_NAMESPACES: Final = "*"
 _TOKEN_PREFIX: Final = "k"

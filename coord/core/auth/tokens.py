@@ -6,7 +6,6 @@ creates has the same roles or fewer, and ends with it."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from coord.core.auth import legacy
@@ -45,6 +44,7 @@ from coord.core.domain import CommandSpec, always
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.records import serial_of
+from coord.records import dataclass
 
 _HASH_BYTES: Final = 32
 _HEXADECIMAL: Final = frozenset("0123456789abcdef")

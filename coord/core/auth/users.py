@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from coord.core.auth import legacy
@@ -43,6 +43,7 @@ from coord.core.base.request import Done
 from coord.core.cluster.state import guard, is_guarded
 from coord.core.domain import CommandSpec
 from coord.core.state import State
+from coord.records import dataclass
 
 _VERBS: Final = tuple(Verb)
 _THINGS: Final = tuple(Thing)

@@ -3,7 +3,6 @@ the cluster's current revision."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.backups.state import (
@@ -23,6 +22,7 @@ from coord.core.base.request import Done
 from coord.core.base.table import Table
 from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
+from coord.records import dataclass
 
 TAKES_BACKUPS: Final = (Need(Verb.READ, Thing.BACKUP),)
 _MAX_UNIX_MS: Final = 1 << 53

@@ -4,7 +4,6 @@ of its own."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb, only
@@ -47,6 +46,7 @@ from coord.core.workflows.operations.redrive import plan_resume
 from coord.core.workflows.state.history import user_of
 from coord.core.workflows.state.records import Why, Workflow, WorkflowState
 from coord.core.workflows.state.tables import FlowTables, find_workflow
+from coord.records import dataclass
 
 _TASK_US: Final = 25
 _MAX_REVISION: Final = (1 << 64) - 1

@@ -3,7 +3,6 @@ hold."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -28,6 +27,7 @@ from coord.core.cluster.state import (
 )
 from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
+from coord.records import dataclass
 
 _MAX_LEVEL: Final = 1_000
 _MAX_QUOTA: Final = 1 << 53

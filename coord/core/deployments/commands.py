@@ -3,7 +3,6 @@ versions of `coord.core.scheduling.versions`."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -28,6 +27,7 @@ from coord.core.state import State
 from coord.core.tasks.errors import task_not_found
 from coord.core.workflows.operations.common import workflow_here
 from coord.core.workflows.state.tables import version_of
+from coord.records import dataclass
 
 WHOLE: Final = 100  # percent
 _MAX_MOVES: Final = 1_000

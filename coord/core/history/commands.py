@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb, only
@@ -28,6 +27,7 @@ from coord.core.state import State
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
+from coord.records import dataclass
 
 _MIN_RETENTION_MS: Final = 1_000
 _MAX_BUDGET_BYTES: Final = 1 << 53

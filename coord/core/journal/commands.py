@@ -7,7 +7,6 @@ outcome is unknown."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from coord.core.base.access import RIGHTS_LEVEL, Access, Thing, Verb
@@ -76,6 +75,7 @@ from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
 from coord.pointers import POINTER_BYTES
+from coord.records import dataclass
 
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)

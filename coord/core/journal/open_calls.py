@@ -6,7 +6,7 @@ reads the keys that `agentnode.handler.child_calls` and `agentnode.handler.messa
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final
 
 from coord.core.base.values import Value
@@ -16,6 +16,7 @@ from coord.core.tasks.mail import FAILED_REPLY, REPLY
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import CANCELLED
 from coord.core.tasks.tables import TaskTables
+from coord.records import dataclass
 
 _STEP: Final = int(EntryState.STEP)
 _TIMED_OUT: Final = int(EntryState.TIMED_OUT)

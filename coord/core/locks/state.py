@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
@@ -11,6 +10,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.sessions.state import SessionTables
+from coord.records import dataclass
 
 LOCK_TIMER: Final = 2  # ident: lock name
 WAIT_TIMER: Final = 3  # ident: (lock name, ticket)

@@ -4,7 +4,6 @@ so the message is in exactly one of the two."""
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access
@@ -32,6 +31,7 @@ from coord.core.topics.delivery import consume, peek
 from coord.core.topics.lifecycle import check_new_topics
 from coord.core.topics.pending import put_back, put_dead
 from coord.core.topics.records import SUBSCRIPTION_BYTES, TOPIC_BYTES, Message
+from coord.records import dataclass
 
 _WAITED: Final = int(EntryState.WAITED)
 

@@ -6,7 +6,7 @@ use than a changed limit allows, or than a worker still offers, no task starts u
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Any, Final
 
@@ -68,6 +68,7 @@ from coord.core.scheduling.versions import (
 from coord.core.sessions.liveness import is_open_here
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
+from coord.records import dataclass
 
 
 def _name(command: LimitCommand) -> str:

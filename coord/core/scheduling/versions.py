@@ -10,7 +10,7 @@ A version never affects a task that it does not handle, so applications can shar
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Thing, Verb
@@ -32,6 +32,7 @@ from coord.core.scheduling.declarations import (
     Declared,
 )
 from coord.core.scheduling.needs import Demands, Needs, Op, Term, with_demands
+from coord.records import dataclass
 
 VERSIONS_LEVEL: Final = 8
 VERSION_LABEL: Final = "coord/version"

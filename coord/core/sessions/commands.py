@@ -5,7 +5,7 @@ Every authenticated caller may have sessions of its own; the handlers hide those
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -42,6 +42,7 @@ from coord.core.sessions.state import (
     tables_size,
 )
 from coord.core.state import State
+from coord.records import dataclass
 
 _SESSION_KINDS: Final = ("client", "worker")
 _MAX_NONCE_BYTES: Final = 64

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -30,6 +30,7 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce
 from coord.core.topics.state import TopicTables, topic_tables
+from coord.records import dataclass
 
 Ranges = Mapping[str, tuple[int, int]]
 """The lowest and the highest value of each setting."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -13,6 +13,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row
 from coord.core.base.values import Value, size_of
 from coord.pointers import parse
+from coord.records import dataclass
 
 TOPICS_LEVEL: Final = 8
 

@@ -7,7 +7,6 @@ decide, the handler of that command checks access."""
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Thing, Verb
@@ -51,6 +50,7 @@ from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import errors
 from coord.core.waits.queries import obstacle, why_closed
 from coord.core.waits.state import WaitTables
+from coord.records import dataclass
 
 MAX_ROLES: Final = 16
 _MAX_NAME_BYTES: Final = 128  # leaves space for the rest of the signal's name

@@ -15,7 +15,6 @@ resumes it, and the next holder decides which of its waits has ended."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.access import Access
@@ -61,6 +60,7 @@ from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import approvals, errors, legacy
 from coord.core.waits.invariants import check
 from coord.core.waits.state import WaitTables
+from coord.records import dataclass
 
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)

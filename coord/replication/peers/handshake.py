@@ -6,10 +6,11 @@ or refuses it with a reason."""
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
+from coord.records import dataclass
 from coord.replication.epoch import NEVER_RESTORED, Lineage, mismatch
 from coord.replication.peers.frames import FrameError, pack, unpack
 from coord.replication.raft.levels import MAX_LEVEL

@@ -22,11 +22,12 @@ import math
 import os
 import random
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 import structlog
 
+from coord.records import dataclass
 from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError, Welcome, check_hello

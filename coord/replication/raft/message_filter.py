@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Protocol
 
+from coord.records import dataclass
 from coord.replication.errors import DivergenceError
 from coord.replication.storage.writes import Entry
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from coord.records import dataclass
 from coord.replication.epoch import NEVER_RESTORED, Lineage
 from coord.replication.messages import Message
 from coord.replication.storage.writes import Entry, WriteOp

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from coord.records import dataclass
 from coord.wal import JoinState
 
 Entry = tuple[bytes, int, int]  # command, index, term

@@ -7,9 +7,10 @@ call itself, and it counts values, so that neither depth nor aliases can exhaust
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Final, NamedTuple
 
+from coord.records import dataclass
 from coord.workflow.problems import MAX_PROBLEMS, DefinitionError, Path, Problem, shown
 
 MAX_DEPTH: Final = 64

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, NamedTuple
 
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
+from coord.records import dataclass
 
 CHARGES_LEVEL: Final = 8
 

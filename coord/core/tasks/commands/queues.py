@@ -3,7 +3,6 @@ namespace."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -36,6 +35,7 @@ from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
+from coord.records import dataclass
 
 _REDRIVE_US: Final = 6
 

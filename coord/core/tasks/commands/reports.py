@@ -4,7 +4,7 @@ The items of a batch are independent: each is checked and applied before the nex
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import IntEnum
 from functools import partial
 from typing import Final, NamedTuple
@@ -50,6 +50,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, requeue
 from coord.core.tasks.versioning import clear_rejections, reject
 from coord.pointers import POINTER_BYTES
+from coord.records import dataclass
 
 _MAX_REASON: Final = 1_024
 _NODE_US: Final = 50  # that a commit adds, or one of its messages

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Final
 
@@ -17,6 +17,7 @@ from coord.core.scheduling.policies import FIRST_COME, PLAIN, Order, Placement, 
 from coord.core.scheduling.tenants import BY_COUNT
 from coord.core.tasks.queues.completions import Completions
 from coord.core.tasks.queues.indexes import KeyedTasks, StartTimes
+from coord.records import dataclass
 
 MAX_RETRIES_PER_MINUTE: Final = 1_000_000
 

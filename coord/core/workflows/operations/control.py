@@ -4,7 +4,6 @@ completing one of its nodes."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -71,6 +70,7 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, node_within
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

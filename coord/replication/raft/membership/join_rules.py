@@ -34,8 +34,8 @@ membership change which removed this one.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
+from coord.records import dataclass
 from coord.replication.membership import Membership, same_ids
 from coord.replication.raft.plausibility import MAX_AHEAD
 from coord.wal import Founders, JoinState, Standing
