@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import Final
 
 from coord.client.auth_types import (
     AuditPage,
@@ -20,6 +19,7 @@ from coord.client.auth_types import (
     User,
 )
 from coord.client.context import ClientContext
+from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.types import ClaimedTask
@@ -51,8 +51,6 @@ REVOKE_CERTIFICATE = ClientMethod(
 LIST_AUDIT = ClientMethod(
     _SERVICE + "ListAudit", pb.ListAuditRequest, pb.ListAuditResponse, alone=True
 )
-
-_MAX_PAGE: Final = 1_000
 
 
 class Auth:
@@ -124,32 +122,22 @@ class Auth:
 
     async def get_user(self, name: str, *, timeout_ms: int | None = None) -> User:
         """Return a user. Raises NotFoundError if the user does not exist."""
-        deadline = self._core.deadline(timeout_ms)
-        after = name[:-1]  # which comes before the name
-        while after < name:
-            request = pb.ListUsersRequest(limit=_MAX_PAGE, after_name=after)
-            reply = await self._core.ask(LIST_USERS, request, deadline, None)
-            found = next((user for user in reply.users if user.name == name), None)
-            if found is not None:
-                return _user(found)
-            if not reply.more or not reply.users:
+        request = pb.ListUsersRequest(after_name=name[:-1])  # which comes before the name
+        pager = Pager(self._core, timeout_ms)
+        async for reply in pager.pages(LIST_USERS, request, "users", after_name="name"):
+            if found := next((user for user in reply.users if user.name >= name), None):
+                if found.name == name:
+                    return _user(found)
                 break
-            after = reply.users[-1].name
         raise NotFoundError(f"user {name!r} not found", "USER_NOT_FOUND", {"user": name})
 
     async def list_users(
-        self, *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None
+        self, *, limit: int | None = None, after: str = "", timeout_ms: int | None = None
     ) -> list[User]:
         """Return up to `limit` users sorted by name, starting after the name `after`."""
-        deadline = self._core.deadline(timeout_ms)
-        found: list[User] = []
-        while True:
-            size = min(limit - len(found), _MAX_PAGE)
-            request = pb.ListUsersRequest(limit=size, after_name=found[-1].name if found else after)
-            reply = await self._core.ask(LIST_USERS, request, deadline, None)
-            found += [_user(user) for user in reply.users]
-            if not reply.more or not reply.users or len(found) >= limit:
-                return found
+        request = pb.ListUsersRequest(after_name=after)
+        pager = Pager(self._core, timeout_ms, limit or None)
+        return await pager.collect(LIST_USERS, request, "users", _user, after_name="name")
 
     async def delete_user(self, name: str, *, timeout_ms: int | None = None) -> None:
         """Delete a user and all of the user's tokens. Raises NotFoundError if the user does not
@@ -259,23 +247,15 @@ class Auth:
         self,
         user: str = "",
         *,
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         timeout_ms: int | None = None,
     ) -> list[TokenInfo]:
         """Return up to `limit` tokens sorted by ID, starting after the ID `after`. An empty `user`
         lists the tokens of all users."""
-        deadline = self._core.deadline(timeout_ms)
-        found: list[TokenInfo] = []
-        while True:
-            size = min(limit - len(found), _MAX_PAGE)
-            request = pb.ListTokensRequest(
-                user=user, limit=size, after_id=found[-1].id if found else after
-            )
-            reply = await self._core.ask(LIST_TOKENS, request, deadline, None)
-            found += [_token_info(token) for token in reply.tokens]
-            if not reply.more or not reply.tokens or len(found) >= limit:
-                return found
+        request = pb.ListTokensRequest(user=user, after_id=after)
+        pager = Pager(self._core, timeout_ms, limit or None)
+        return await pager.collect(LIST_TOKENS, request, "tokens", _token_info, after_id="id")
 
     async def revoke_token(self, token_id: str, *, timeout_ms: int | None = None) -> None:
         """Revoke a token immediately. Raises NotFoundError if the token does not exist."""
@@ -304,7 +284,7 @@ class Auth:
         self, *, after: int = 0, limit: int = 1_000, timeout_ms: int | None = None
     ) -> AuditPage:
         """Return a page of the audit log, oldest first, starting after record number `after`."""
-        request = pb.ListAuditRequest(after_number=after, limit=min(limit, _MAX_PAGE))
+        request = pb.ListAuditRequest(after_number=after, limit=min(limit, PAGE_ROWS))
         reply = await self._core.read(LIST_AUDIT, request, timeout_ms)
         records = tuple(
             AuditRecord(

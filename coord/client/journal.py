@@ -16,6 +16,7 @@ from coord.client.journal_types import (
     JournalWrite,
 )
 from coord.client.limits import charges_message
+from coord.client.paging import Pager
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import item_error, journal_entry, size_of
 from coord.client.transport.channel import ClientMethod
@@ -35,7 +36,6 @@ WRITE = ClientMethod(
     compressible=("items", "outcome"),
 )
 READ = ClientMethod(_SERVICE + "Read", pb.ReadJournalRequest, pb.ReadJournalResponse, alone=True)
-PAGE_ENTRIES = 1_000
 _WRITTEN = JournalResult(None, None)
 
 
@@ -116,23 +116,21 @@ class Journal:
         Raises NotFoundError if the task does not exist or was purged. With a `fencing_token`,
         raises StaleFencingTokenError if that token no longer holds the task.
         """
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: list[JournalEntry] = []
-        while True:
-            request = pb.ReadJournalRequest(
-                task_id=task_id,
-                fencing_token=fencing_token,
-                after_number=found[-1].number if found else after,
-                limit=limit or PAGE_ENTRIES,
-                omit_outcomes=omit_outcomes,
-                accept_pointers=True,
+        request = pb.ReadJournalRequest(
+            task_id=task_id,
+            fencing_token=fencing_token,
+            after_number=after,
+            limit=limit,
+            omit_outcomes=omit_outcomes,
+            accept_pointers=True,
+        )
+        if limit:
+            reply = await self._core.read(READ, request, timeout_ms, stale=stale)
+            found = [journal_entry(entry) for entry in reply.entries]
+        else:
+            found = await Pager(self._core, timeout_ms, stale=stale).collect(
+                READ, request, "entries", journal_entry, after_number="number"
             )
-            reply = await self._core.ask(READ, request, deadline, stale)
-            found += [journal_entry(entry) for entry in reply.entries]
-            if limit or not reply.more or not reply.entries:
-                break
         for at, entry in enumerate(found):
             if is_pointer(entry.outcome):
                 owner = Owner(task_id, fencing_token=fencing_token)

@@ -8,6 +8,7 @@ from typing import Final
 
 from coord.client.context import ClientContext
 from coord.client.deployments import declarer
+from coord.client.paging import Pager
 from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError, UnimplementedError
@@ -38,7 +39,6 @@ _OUTCOMES: Final = {
     True: pb.USE_OUTCOME_SUCCESS,
     False: pb.USE_OUTCOME_FAULT,
 }
-PAGE_LIMITS: Final = 1_000
 LONGEST_PAUSE_MS: Final = 366 * 86_400_000
 
 
@@ -222,18 +222,9 @@ class Limits:
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[LimitInfo]:
         """Return all limits, sorted by name."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[LimitInfo] = []
-        while True:
-            request = pb.ListLimitsRequest(
-                limit=PAGE_LIMITS, after_name=found[-1].name if found else ""
-            )
-            reply = await self._core.ask(LIST_LIMITS, request, deadline, stale)
-            found += [_limit(info) for info in reply.limits]
-            if not reply.more or not reply.limits:
-                return found
+        request = pb.ListLimitsRequest()
+        pager = Pager(self._core, timeout_ms, stale=stale)
+        return await pager.collect(LIST_LIMITS, request, "limits", _limit, after_name="name")
 
     async def get(
         self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
@@ -250,7 +241,7 @@ class Limits:
         self,
         name: str,
         *,
-        most: int = PAGE_LIMITS,
+        most: int | None = None,
         after: str | None = None,
         blocked: bool = False,
         stale: Stale | None = None,
@@ -259,22 +250,12 @@ class Limits:
         """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
         that are in use or have recorded state are listed; all others have their full capacity.
         With `blocked`, return only the keys that are blocked."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[LimitKey] = []
-        while len(found) < most:
-            after = found[-1].key if found else after
-            left = min(most - len(found), PAGE_LIMITS)
-            request = pb.ListLimitKeysRequest(
-                name=name, limit=left, after_key=after, blocked=blocked
-            )
-            reply = await self._core.ask(LIST_KEYS, request, deadline, stale)
+        request = pb.ListLimitKeysRequest(name=name, after_key=after, blocked=blocked)
+        pager, found = Pager(self._core, timeout_ms, most, stale), builtins.list[LimitKey]()
+        async for reply in pager.pages(LIST_KEYS, request, "keys", after_key="key"):
             if blocked and not all(info.blocked for info in reply.keys):
                 raise UnimplementedError("this node cannot list blocked keys: upgrade the cluster")
-            found += [_key(info) for info in reply.keys]
-            if not reply.more or not reply.keys:
-                break
+            found += map(_key, reply.keys)
         return found
 
     async def get_key(

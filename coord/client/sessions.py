@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 
 from coord.client.context import ClientContext
+from coord.client.paging import Pager
 from coord.client.session import CLOSE_SESSION, KEEP_ALIVE
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.stale import Stale
@@ -25,7 +26,7 @@ class Sessions:
     async def list(
         self,
         kind: str = "",
-        limit: int = 1_000,
+        limit: int | None = None,
         after: int = 0,
         *,
         stale: Stale | None = None,
@@ -33,20 +34,11 @@ class Sessions:
     ) -> builtins.list[SessionInfo]:
         """Return up to `limit` sessions sorted by ID, starting after the ID `after`. `kind` filters
         them to "client" or "worker"."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[SessionInfo] = []
-        while True:
-            request = pb.ListSessionsRequest(
-                kind=kind,
-                limit=limit - len(found),
-                after_session_id=found[-1].session_id if found else after,
-            )
-            reply = await self._core.ask(LIST_SESSIONS, request, deadline, stale)
-            found += [_info(session) for session in reply.sessions]
-            if not reply.more or not reply.sessions or len(found) >= limit:
-                return found
+        request = pb.ListSessionsRequest(kind=kind, after_session_id=after)
+        pager = Pager(self._core, timeout_ms, limit or None, stale)
+        return await pager.collect(
+            LIST_SESSIONS, request, "sessions", _info, after_session_id="session_id"
+        )
 
     async def keep_alive(self, session_id: int, *, timeout_ms: int | None = None) -> int:
         """Restart the TTL of any session, and return the TTL. A client renews its own session

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import builtins
 from collections.abc import Mapping, Sequence
-from typing import Final
 
 from coord.client.context import ClientContext
 from coord.client.offers import SET_WORKER, WorkerOffer
+from coord.client.paging import Pager
 from coord.client.scheduling_types import (
     QueueForWorker,
     ResourceInfo,
@@ -30,8 +30,6 @@ LIST_WORKERS = ClientMethod(
 EXPLAIN_WORKER = ClientMethod(
     _SERVICE + "ExplainWorker", pb.ExplainWorkerRequest, pb.ExplainWorkerResponse
 )
-
-PAGE_WORKERS: Final = 1_000
 
 
 class Workers:
@@ -87,18 +85,11 @@ class Workers:
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[WorkerInfo]:
         """Return all workers, sorted by session ID."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[WorkerInfo] = []
-        while True:
-            request = pb.ListWorkersRequest(
-                limit=PAGE_WORKERS, after_session_id=found[-1].session_id if found else 0
-            )
-            reply = await self._core.ask(LIST_WORKERS, request, deadline, stale)
-            found += [_worker(info) for info in reply.workers]
-            if not reply.more or not reply.workers:
-                return found
+        request = pb.ListWorkersRequest()
+        pager = Pager(self._core, timeout_ms, stale=stale)
+        return await pager.collect(
+            LIST_WORKERS, request, "workers", _worker, after_session_id="session_id"
+        )
 
     async def explain(
         self, session_id: int, *, stale: Stale | None = None, timeout_ms: int | None = None

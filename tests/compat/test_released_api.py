@@ -7,6 +7,7 @@ from __future__ import annotations
 import importlib
 import inspect
 import json
+import re
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -56,6 +57,12 @@ HARMLESS = {
     "0.2.0": set(),
     "0.3.0": set(),
 }
+# A documented correction: these listings were cut silently, and now return everything by default.
+COMPLETE_LISTING = re.compile(
+    r"coord\.client[\w.]*:(?!History)\w+\."
+    r"(list|list_users|list_tokens|list_definitions|approvals|dead_letters|history|keys|waiters): "
+    r"the default of (limit|most) was \d+, is None"
+)
 
 
 def released(version: str) -> Record:
@@ -69,7 +76,8 @@ def offered() -> Record:
 
 @pytest.mark.parametrize("version", HARMLESS)
 def test_everything_released_is_still_offered(version: str, offered: Record) -> None:
-    assert set(api_tool.breaks(released(version), offered)) == HARMLESS[version]
+    found = api_tool.breaks(released(version), offered)
+    assert {one for one in found if not COMPLETE_LISTING.fullmatch(one)} == HARMLESS[version]
 
 
 def breaks_of(name: str, offered: Record) -> list[str]:

@@ -13,13 +13,13 @@ from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
 from coord.client import JournalEntry, JournalState
-from coord.client.journal import PAGE_ENTRIES
 from coord.client.journal_types import (
     PARKED_KEY,
     discarded_as,
     is_discarded,
     summary_of,
 )
+from coord.client.paging import PAGE_ROWS
 from coord.terminal.text import gist
 
 _WORDS: Final = {
@@ -63,7 +63,7 @@ async def journal(
         while page := await client.journal.read(
             task_id,
             after=len(shown),
-            limit=PAGE_ENTRIES,
+            limit=PAGE_ROWS,
             omit_large=not cli.out.is_json,
             stale=allowed,
         ):

@@ -19,6 +19,7 @@ from coord.client.blobs.transfer import (
     upload,
 )
 from coord.client.context import ClientContext
+from coord.client.paging import Pager
 from coord.client.transport.errors import FailedPreconditionError
 from coord.pb import blob_pb2 as pb
 from coord.pb import common_pb2
@@ -104,15 +105,8 @@ class Blobs:
         request = pb.ListBlobsRequest(
             prefix=prefix, task_id=task_id, workflow_id=workflow_id, owned=owned
         )
-        found: builtins.list[BlobInfo] = []
-        while limit is None or len(found) < limit:
-            request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
-            reply = await self._core.read(LIST_BLOBS, request, timeout_ms)
-            found += [_info(one) for one in reply.blobs]
-            if not reply.next:
-                break
-            request.after = reply.next
-        return found
+        pager = Pager(self._core, timeout_ms, limit)
+        return await pager.collect(LIST_BLOBS, request, "blobs", _info, more="next", after="next")
 
     async def delete(
         self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None

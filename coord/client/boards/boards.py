@@ -8,11 +8,12 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from coord import clock
-from coord.client.boards.requests import LIST_BOARDS, PAGE_ITEMS, BoardRequests, Write
+from coord.client.boards.requests import LIST_BOARDS, BoardRequests, Write
 from coord.client.boards.types import BoardEntry, BoardInfo
 from coord.client.boards.values import Condition, Update, check_version, decoded, encode, type_like
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
+from coord.client.paging import Pager
 from coord.client.transport.errors import DeadlineError
 from coord.pb import board_pb2 as pb
 
@@ -157,12 +158,9 @@ class Boards:
         """Return the named boards with a prefix, sorted by name, starting after the name `after`
         and up to `limit` (default: all)."""
         request = pb.ListBoardsRequest(prefix=prefix, after=after)
-        found: builtins.list[BoardInfo] = []
-        while limit is None or len(found) < limit:
-            request.limit = PAGE_ITEMS if limit is None else min(limit - len(found), PAGE_ITEMS)
-            reply = await self._core.read(LIST_BOARDS, request, timeout_ms)
-            found += [BoardInfo(b.name, b.keys, b.size, b.written_unix_ms) for b in reply.boards]
-            if not reply.more:
-                break
-            request.after = found[-1].name
-        return found
+        pager = Pager(self._core, timeout_ms, limit)
+        return [
+            BoardInfo(one.name, one.keys, one.size, one.written_unix_ms)
+            async for reply in pager.pages(LIST_BOARDS, request, "boards", after="name")
+            for one in reply.boards
+        ]

@@ -16,6 +16,7 @@ from coord.client.boards.values import check_text
 from coord.client.context import ClientContext
 from coord.client.journal import call_message, recorded_entry
 from coord.client.journal_types import JournalCall, JournalEntry
+from coord.client.paging import Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
 from coord.pb import board_pb2 as pb
@@ -43,7 +44,6 @@ LIST_BOARDS = ClientMethod(
 )
 WATCH_BOARD = ClientMethod(_SERVICE + "Watch", pb.WatchBoardRequest, pb.WatchBoardResponse)
 
-PAGE_ITEMS: Final = 1_000
 _RESTARTS: Final = 5  # of a read whose large value was replaced
 _DISCARD_MS: Final = 1_000
 
@@ -126,15 +126,14 @@ class BoardRequests:
             **self._address, prefix=prefix, after=after, omit_values=omit_values
         )
         found: builtins.list[BoardEntry] = []
-        while limit is None or len(found) < limit:
-            request.limit = PAGE_ITEMS if limit is None else min(limit - len(found), PAGE_ITEMS)
-            reply = await self.core.read(LIST_ENTRIES, request, self.timeout_ms)
+        pager = Pager(self.core, self.timeout_ms, limit, per_page=True)
+        async for reply in pager.pages(LIST_ENTRIES, request, "entries", after="key"):
             for one in map(_entry, reply.entries):
                 whole = one if omit_values or one.value is not None else await self.read(one.key)
-                found += [whole] if whole.version else []
-            if not reply.more:
-                break
-            request.after = reply.entries[-1].key
+                if whole.version:
+                    found.append(whole)
+                else:
+                    pager.discount(1)
         return found
 
     async def wait(self, key: str, version: int, wait_ms: int) -> int:

@@ -18,6 +18,7 @@ from coord.client.history.types import (
     RunDetails,
     RunPage,
 )
+from coord.client.paging import Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError, PermissionDeniedError
 from coord.client.transport.stale import Stale
@@ -39,7 +40,6 @@ SET_QUEUE_HISTORY = ClientMethod(
 ERASE_RUNS = ClientMethod(_SERVICE + "Erase", pb.EraseRunsRequest, pb.EraseRunsResponse)
 
 _TASK_ID: Final = re.compile(r"t[1-9][0-9]{0,19}")
-_MAX_PAGE: Final = 1_000
 
 
 class History:
@@ -89,18 +89,12 @@ class History:
             parent_task_id=parent_task_id,
             before_revision=before,
         )
-        deadline, runs = self._core.deadline(timeout_ms), builtins.list[Run]()
-        if stale is not None:
-            stale.begin()
-        gaps: dict[HistoryGap, None] = {}
-        while True:
-            request.limit = min(limit - len(runs), _MAX_PAGE)
-            reply = await self._core.ask(LIST_RUNS, request, deadline, stale)
+        runs, gaps = builtins.list[Run](), dict[HistoryGap, None]()
+        pager, more = Pager(self._core, timeout_ms, limit, stale), "next_before_revision"
+        async for reply in pager.pages(LIST_RUNS, request, "runs", more=more, before_revision=more):
             runs += map(run_from, reply.runs)
             gaps |= dict.fromkeys(gaps_from(reply.gaps))  # another node may serve the next page
-            request.before_revision = reply.next_before_revision
-            if len(runs) >= limit or not reply.next_before_revision:
-                return RunPage(tuple(runs), reply.next_before_revision, tuple(gaps), reply.enabled)
+        return RunPage(tuple(runs), reply.next_before_revision, tuple(gaps), reply.enabled)
 
     async def get(
         self,

@@ -24,6 +24,7 @@ from coord.client.mailboxes.types import (
     request_failure,
     request_id_in,
 )
+from coord.client.paging import Pager
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.convert import spec_message
 from coord.client.topics.deliveries import Source
@@ -57,7 +58,6 @@ SET_AGENT = ClientMethod(
 LIST_AGENTS = ClientMethod(
     SERVICE + "ListAgents", pb.ListMailboxAgentsRequest, pb.ListMailboxAgentsResponse, alone=True
 )
-_PAGE = 1_000
 
 
 class Mailboxes:
@@ -196,7 +196,7 @@ class Mailboxes:
         self,
         mailbox: str,
         *,
-        limit: int | None = 100,
+        limit: int | None = None,
         after_offset: int = 0,
         timeout_ms: int | None = None,
     ) -> builtins.list[DeadLetter]:
@@ -261,29 +261,21 @@ class Mailboxes:
     ) -> builtins.list[MailboxInfo]:
         """Return the mailboxes whose names start with `prefix` and come after `after`,
         sorted by name."""
-        found: builtins.list[MailboxInfo] = []
-        while limit is None or len(found) < limit:
-            request = pb.ListMailboxesRequest(
-                prefix=prefix,
-                limit=_PAGE if limit is None else min(_PAGE, limit - len(found)),
-                after_name=found[-1].name if found else after,
+        request = pb.ListMailboxesRequest(prefix=prefix, after_name=after)
+        pager = Pager(self._core, timeout_ms, limit, stale)
+        return [
+            MailboxInfo(
+                one.name,
+                one.unread,
+                one.oldest_ms,
+                one.waiting,
+                one.task_id,
+                one.dead_letters,
+                one.blocked,
             )
-            page = await self._core.read(LIST_MAILBOXES, request, timeout_ms, stale=stale)
-            found += [
-                MailboxInfo(
-                    one.name,
-                    one.unread,
-                    one.oldest_ms,
-                    one.waiting,
-                    one.task_id,
-                    one.dead_letters,
-                    one.blocked,
-                )
-                for one in page.mailboxes
-            ]
-            if not page.more:
-                break
-        return found
+            async for reply in pager.pages(LIST_MAILBOXES, request, "mailboxes", after_name="name")
+            for one in reply.mailboxes
+        ]
 
     async def delete(self, mailbox: str, *, timeout_ms: int | None = None) -> bool:
         """Delete a mailbox with its unread messages, its dead letters and its agent's state.

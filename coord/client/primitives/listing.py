@@ -9,6 +9,7 @@ from typing import ClassVar, Final
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.paging import Pager
 from coord.client.primitives.grants import Grants
 from coord.client.primitives.methods import GET_LOCK, LIST_LOCKS, OBSERVE_LOCK
 from coord.client.transport.errors import CoordError, IndefiniteError, NotFoundError
@@ -45,7 +46,7 @@ class Primitive:
     async def list(
         self,
         prefix: str = "",
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         *,
         stale: Stale | None = None,
@@ -53,22 +54,14 @@ class Primitive:
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and
         starting after the name `after`."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[LockInfo] = []
-        while True:
-            request = pb.ListLocksRequest(
-                kind=self._kind,
-                prefix=prefix,
-                limit=limit - len(found),
-                after_name=found[-1].name if found else after,
-            )
-            reply = await self._core.ask(LIST_LOCKS, request, deadline, stale)
-            page = [info_of(lock) for lock in reply.locks if lock.kind == self._kind]
-            found += page
-            if not reply.more or not page or len(found) >= limit:
-                return found
+        request = pb.ListLocksRequest(kind=self._kind, prefix=prefix, after_name=after)
+        pager = Pager(self._core, timeout_ms, limit or None, stale)
+        return [
+            info_of(lock)
+            async for reply in pager.pages(LIST_LOCKS, request, "locks", after_name="name")
+            for lock in reply.locks
+            if lock.kind == self._kind
+        ]
 
     async def _holders(self, name: str, timeout_ms: int | None) -> pb.ObserveLockResponse:
         request = pb.ObserveLockRequest(kind=self._kind, name=name)

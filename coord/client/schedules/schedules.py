@@ -5,11 +5,12 @@ from __future__ import annotations
 import builtins
 from collections.abc import Mapping
 from datetime import datetime, tzinfo
-from typing import Any, Final
+from typing import Any
 
 from coord.client.context import ClientContext
 from coord.client.deployments import declarer
 from coord.client.durations import Duration, to_ms
+from coord.client.paging import Pager
 from coord.client.schedules.types import OVERLAPS, Overlap, Schedule, overlap_number, unix_ms_of
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.convert import spec_from, spec_message
@@ -44,8 +45,6 @@ BACKFILL_SCHEDULE = ClientMethod(
 DELETE_SCHEDULE = ClientMethod(
     _SERVICE + "Delete", pb.DeleteScheduleRequest, pb.DeleteScheduleResponse
 )
-
-_PAGE: Final = 1_000
 
 
 class Schedules:
@@ -145,18 +144,11 @@ class Schedules:
     ) -> builtins.list[Schedule]:
         """Return the schedules whose names start with `prefix`, in order, each with its next due
         time. For the next page of a `limit`, pass the last name as `after`."""
-        found: builtins.list[Schedule] = []
-        while limit is None or len(found) < limit:
-            request = pb.ListSchedulesRequest(
-                prefix=prefix,
-                after=found[-1].name if found else after,
-                limit=_PAGE if limit is None else min(limit - len(found), _PAGE),
-            )
-            reply = await self._core.read(LIST_SCHEDULES, request, timeout_ms, stale=stale)
-            found += [_schedule_from(one) for one in reply.schedules]
-            if not reply.more:
-                break
-        return found
+        request = pb.ListSchedulesRequest(prefix=prefix, after=after)
+        pager = Pager(self._core, timeout_ms, limit, stale)
+        return await pager.collect(
+            LIST_SCHEDULES, request, "schedules", _schedule_from, after="name"
+        )
 
     async def pause(self, name: str, reason: str = "", *, timeout_ms: int | None = None) -> None:
         """Stop starting runs, including those of a backfill. Existing runs continue."""

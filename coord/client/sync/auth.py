@@ -80,7 +80,7 @@ class Auth:
         return self._loop.run(self._inner.get_user(name, timeout_ms=timeout_ms))
 
     def list_users(
-        self, *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None
+        self, *, limit: int | None = None, after: str = "", timeout_ms: int | None = None
     ) -> list[User]:
         """Return up to `limit` users sorted by name, starting after the name `after`."""
         return self._loop.run(
@@ -153,7 +153,12 @@ class Auth:
         )
 
     def list_tokens(
-        self, user: str = "", *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None
+        self,
+        user: str = "",
+        *,
+        limit: int | None = None,
+        after: str = "",
+        timeout_ms: int | None = None,
     ) -> list[TokenInfo]:
         """Return up to `limit` tokens sorted by ID, starting after the ID `after`. An empty `user`
         lists the tokens of all users."""

@@ -32,7 +32,7 @@ class Barriers:
     def list(
         self,
         prefix: str = "",
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         *,
         stale: Stale | None = None,

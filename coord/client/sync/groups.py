@@ -34,7 +34,7 @@ class Groups:
     def list(
         self,
         prefix: str = "",
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         *,
         stale: Stale | None = None,

@@ -8,7 +8,6 @@ from __future__ import annotations
 import builtins
 
 from coord.client import limits as _async
-from coord.client.limits import PAGE_LIMITS
 from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -150,7 +149,7 @@ class Limits:
         self,
         name: str,
         *,
-        most: int = PAGE_LIMITS,
+        most: int | None = None,
         after: str | None = None,
         blocked: bool = False,
         stale: Stale | None = None,

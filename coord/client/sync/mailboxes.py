@@ -112,7 +112,7 @@ class Mailboxes:
         self,
         mailbox: str,
         *,
-        limit: int | None = 100,
+        limit: int | None = None,
         after_offset: int = 0,
         timeout_ms: int | None = None,
     ) -> builtins.list[DeadLetter]:

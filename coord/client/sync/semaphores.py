@@ -35,7 +35,7 @@ class Semaphores:
     def list(
         self,
         prefix: str = "",
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         *,
         stale: Stale | None = None,

@@ -25,7 +25,7 @@ class Sessions:
     def list(
         self,
         kind: str = "",
-        limit: int = 1_000,
+        limit: int | None = None,
         after: int = 0,
         *,
         stale: Stale | None = None,

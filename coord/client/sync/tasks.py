@@ -369,7 +369,7 @@ class Tasks:
         self,
         queue: str = "",
         states: Sequence[TaskState] = (),
-        limit: int = 100,
+        limit: int | None = None,
         after: str = "",
         *,
         omit_payload: bool = False,

@@ -317,7 +317,7 @@ class Topics:
         topic: str,
         subscription: str,
         *,
-        limit: int | None = 100,
+        limit: int | None = None,
         after_offset: int = 0,
         omit_values: bool = False,
         timeout_ms: int | None = None,

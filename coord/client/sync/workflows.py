@@ -62,7 +62,7 @@ class Workflows:
 
     def list_definitions(
         self,
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         *,
         stale: Stale | None = None,
@@ -207,7 +207,7 @@ class Workflows:
         state: WorkflowState = WorkflowState.UNKNOWN,
         *,
         attributes: Mapping[str, FactValue | Between] | None = None,
-        limit: int = 100,
+        limit: int | None = None,
         before: int = 0,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
@@ -343,7 +343,7 @@ class Workflows:
         workflow_id: str,
         *,
         after: int = 0,
-        limit: int = 10_000,
+        limit: int | None = None,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[WorkflowEvent]:
@@ -366,7 +366,7 @@ class Workflows:
         self,
         name: str = "",
         *,
-        limit: int = 100,
+        limit: int | None = None,
         decidable: bool = False,
         workflow_id: str = "",
         stale: Stale | None = None,

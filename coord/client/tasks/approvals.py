@@ -14,6 +14,7 @@ from coord.client.context import ClientContext
 from coord.client.journal import Journal, call_message, recorded_entry
 from coord.client.journal_types import JournalCall, JournalEntry
 from coord.client.mailboxes.calls import write
+from coord.client.paging import Pager
 from coord.client.tasks.convert import task_from
 from coord.client.tasks.methods import GET_TASK
 from coord.client.transport.channel import ClientMethod
@@ -71,18 +72,15 @@ class TaskApprovals:
         decide."""
         if limit is not None and limit < 1:
             raise ValueError(f"limit must be at least 1, or None for all, not {limit}")
-        deadline = self._core.deadline(timeout_ms)
-        request = pb.ListTaskApprovalsRequest(task_id=task_id, type=type, decidable=decidable)
-        if stale is not None:
-            stale.begin()
-        found: list[TaskApproval] = []
-        while True:
-            request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
-            reply = await self._core.ask(LIST_TASK_APPROVALS, request, deadline, stale)
-            found += map(_approval_from, reply.pending)
-            if not reply.next_revision or len(found) == limit:
-                return found
-            request.next_revision, request.next_entry = reply.next_revision, reply.next_entry
+        return await Pager(self._core, timeout_ms, limit, stale).collect(
+            LIST_TASK_APPROVALS,
+            pb.ListTaskApprovalsRequest(task_id=task_id, type=type, decidable=decidable),
+            "pending",
+            _approval_from,
+            more="next_revision",
+            next_revision="next_revision",
+            next_entry="next_entry",
+        )
 
     async def wait_for_approval(
         self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None

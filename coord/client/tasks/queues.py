@@ -8,6 +8,7 @@ from dataclasses import fields
 
 from coord.client.context import ClientContext
 from coord.client.durations import enum_number
+from coord.client.paging import Pager
 from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.tasks.task_types import TaskType, list_types
 from coord.client.transport.channel import ClientMethod
@@ -41,8 +42,6 @@ ACTIVITY = ClientMethod(
     "/coord.v1.Activity/Get", activity_pb2.GetActivityRequest, activity_pb2.GetActivityResponse
 )
 
-PAGE_QUEUES = 1_000
-
 
 class Queues:
     """Inspect and manage task queues. A queue is created when its first task is submitted."""
@@ -54,18 +53,9 @@ class Queues:
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[QueueInfo]:
         """Return all queues, sorted by name."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[QueueInfo] = []
-        while True:
-            request = pb.ListQueuesRequest(
-                limit=PAGE_QUEUES, after_queue=found[-1].queue if found else ""
-            )
-            reply = await self._core.ask(LIST_QUEUES, request, deadline, stale)
-            found += [_queue(info) for info in reply.queues]
-            if not reply.more or not reply.queues:
-                return found
+        request = pb.ListQueuesRequest()
+        pager = Pager(self._core, timeout_ms, stale=stale)
+        return await pager.collect(LIST_QUEUES, request, "queues", _queue, after_queue="queue")
 
     async def get(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None

@@ -10,6 +10,7 @@ from difflib import get_close_matches
 from typing import Any, Final
 
 from coord.client.context import ClientContext
+from coord.client.paging import Pager
 from coord.client.tasks.convert import spec_from
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError
@@ -25,7 +26,6 @@ DECLARE_TYPES = ClientMethod(
 LIST_TYPES = ClientMethod(
     _SERVICE + "List", pb.ListTaskTypesRequest, pb.ListTaskTypesResponse, alone=True
 )
-_PAGE_TYPES: Final = 1_000
 _LOOKUP_MS: Final = 2_000
 
 
@@ -63,18 +63,9 @@ async def list_types(
     core: ClientContext, queue: str, stale: Stale | None, timeout_ms: int | None
 ) -> list[TaskType]:
     """Read all pages of the listing."""
-    deadline, found = core.deadline(timeout_ms), list[TaskType]()
-    if stale is not None:
-        stale.begin()
-    request = pb.ListTaskTypesRequest(queue=queue, limit=_PAGE_TYPES)
-    while True:
-        reply = await core.ask(LIST_TYPES, request, deadline, stale)
-        found += map(_type_from, reply.types)
-        if not reply.more or not reply.types:
-            return found
-        last = found[-1]
-        request.after_queue, request.after_name = last.queue, last.name
-        request.after_version = last.version
+    request, pager = pb.ListTaskTypesRequest(queue=queue), Pager(core, timeout_ms, stale=stale)
+    cursor = {"after_queue": "queue", "after_name": "type.name", "after_version": "version"}
+    return await pager.collect(LIST_TYPES, request, "types", _type_from, **cursor)
 
 
 def _type_from(info: pb.TaskTypeInfo) -> TaskType:

@@ -17,6 +17,7 @@ from coord.client.durations import enum_number
 from coord.client.family_types import Parent
 from coord.client.journal_types import RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
+from coord.client.paging import Pager
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks import loading, resolving
 from coord.client.tasks.approvals import TaskApprovals
@@ -279,7 +280,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         self,
         queue: str = "",
         states: Sequence[TaskState] = (),
-        limit: int = 100,
+        limit: int | None = None,
         after: str = "",
         *,
         omit_payload: bool = False,
@@ -289,29 +290,21 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
         empty filter matches all tasks. `omit_large` works as in `get`."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[Task] = []
-        while True:
-            request = pb.ListTasksRequest(
-                queue=queue,
-                states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
-                limit=limit - len(found),
-                after_task_id=after,
-                omit_payload=omit_payload,
-                accept_pointers=True,
-            )
-            reply = await self._core.ask(LIST_TASKS, request, deadline, stale)
+        request = pb.ListTasksRequest(
+            queue=queue,
+            states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
+            after_task_id=after,
+            omit_payload=omit_payload,
+            accept_pointers=True,
+        )
+        pager, found = Pager(self._core, timeout_ms, limit or None, stale), builtins.list[Task]()
+        async for reply in pager.pages(LIST_TASKS, request, "tasks", after_task_id="task_id"):
             page = [task_from(task) for task in reply.tasks]
             if any(map(has_pointers, page)):
                 page = await still_there(self._core, page, timeout_ms, omit=omit_large)
-                deadline = self._core.deadline(timeout_ms)  # downloads have their own
+                pager.discount(len(reply.tasks) - len(page))
             found += page
-            # A page is also cut where it would be too large for one message.
-            if not reply.more or not reply.tasks or len(found) >= limit:
-                return found
-            after = reply.tasks[-1].task_id
+        return found
 
     async def search(
         self,

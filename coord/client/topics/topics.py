@@ -7,10 +7,11 @@ import builtins
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
+from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.batching import MAX_BATCH_ITEMS, Batcher
 from coord.client.topics import methods, reading
@@ -38,8 +39,6 @@ from coord.client.transport.errors import PermissionDeniedError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.pb import topic_pb2 as pb
-
-_PAGE: Final = 1_000
 
 
 class Topics:
@@ -112,15 +111,11 @@ class Topics:
     ) -> builtins.list[TopicInfo]:
         """Return up to `limit` topics (default: all) in order of their names, starting after the
         name `after`. `timeout_ms` applies to each page."""
-        found: builtins.list[TopicInfo] = []
-        while wanted := _wanted(limit, len(found)):
-            request = pb.ListTopicsRequest(prefix=prefix, limit=wanted, after_name=after)
-            reply = await self._core.read(methods.LIST_TOPICS, request, timeout_ms, stale=stale)
-            found += [topic_from(one) for one in reply.topics]
-            if not reply.more:
-                break
-            after = found[-1].name
-        return found
+        request = pb.ListTopicsRequest(prefix=prefix, after_name=after)
+        pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
+        return await pager.collect(
+            methods.LIST_TOPICS, request, "topics", topic_from, after_name="name"
+        )
 
     async def publish(
         self,
@@ -180,7 +175,7 @@ class Topics:
             topic=topic,
             offset=offset,
             from_end=from_end,
-            limit=min(limit, _PAGE),
+            limit=min(limit, PAGE_ROWS),
             topic_id=topic_id,
             omit_values=omit_values,
         )
@@ -357,7 +352,7 @@ class Topics:
         topic: str,
         subscription: str,
         *,
-        limit: int | None = 100,
+        limit: int | None = None,
         after_offset: int = 0,
         omit_values: bool = False,
         timeout_ms: int | None = None,
@@ -371,14 +366,14 @@ class Topics:
             omit_values=omit_values,
             accept_pointers=True,
         )
-        while wanted := _wanted(limit, len(found)):
-            request.limit = wanted
-            reply = await self._core.read(methods.LIST_DEAD_LETTERS, request, timeout_ms)
+        pager, method = Pager(self._core, timeout_ms, limit), methods.LIST_DEAD_LETTERS
+        async for reply in pager.pages(
+            method, request, "dead_letters", after_offset="message.offset"
+        ):
             page = [dead_letter_from(topic, subscription, one) for one in reply.dead_letters]
-            found += await with_values(self._core, page, timeout_ms)
-            if not reply.more:
-                break
-            request.after_offset = page[-1].offset
+            loaded = await with_values(self._core, page, timeout_ms)
+            pager.discount(len(page) - len(loaded))
+            found += loaded
         return found
 
     async def redrive(
@@ -449,13 +444,6 @@ class Topics:
     async def _close(self) -> None:
         await self._publisher.close()
         await self._deliveries.close()
-
-
-def _wanted(limit: int | None, found: int) -> int:
-    """Return the size of the next page, or 0 if there are enough."""
-    if limit is not None and limit < 0:
-        raise ValueError(f"limit must be 0 or more, not {limit}")
-    return _PAGE if limit is None else min(limit - found, _PAGE)
 
 
 def _given(**settings: int | None) -> dict[str, int]:

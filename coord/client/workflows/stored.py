@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import builtins
-from typing import Final
 
 from coord.client.context import ClientContext
+from coord.client.paging import Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.stale import Stale
 from coord.client.workflow_types import (
@@ -35,8 +35,6 @@ LIST_DEFINITIONS = ClientMethod(
 DELETE_DEFINITION = ClientMethod(
     _SERVICE + "DeleteDefinition", pb.DeleteDefinitionRequest, pb.DeleteDefinitionResponse
 )
-
-_PAGE: Final = 1_000
 
 
 class StoredDefinitions:
@@ -76,7 +74,7 @@ class StoredDefinitions:
 
     async def list_definitions(
         self,
-        limit: int = 1_000,
+        limit: int | None = None,
         after: str = "",
         *,
         stale: Stale | None = None,
@@ -84,19 +82,11 @@ class StoredDefinitions:
     ) -> builtins.list[DefinitionInfo]:
         """Return the latest definition for up to `limit` names, sorted by name and starting after
         the name `after`."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[DefinitionInfo] = []
-        while True:
-            request = pb.ListDefinitionsRequest(
-                limit=min(limit - len(found), _PAGE),
-                after_name=found[-1].name if found else after,
-            )
-            reply = await self._core.ask(LIST_DEFINITIONS, request, deadline, stale)
-            found += [definition_from(one) for one in reply.definitions]
-            if not reply.more or not reply.definitions or len(found) >= limit:
-                return found
+        request = pb.ListDefinitionsRequest(after_name=after)
+        pager = Pager(self._core, timeout_ms, limit or None, stale)
+        return await pager.collect(
+            LIST_DEFINITIONS, request, "definitions", definition_from, after_name="name"
+        )
 
     async def delete_definition(self, digest: str, *, timeout_ms: int | None = None) -> None:
         """Delete a definition. Workflows that were started with it are not affected. Raises

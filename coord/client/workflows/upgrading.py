@@ -30,7 +30,6 @@ UPGRADE_WORKFLOW = ClientMethod(
     "/coord.v1.Workflows/Upgrade", pb.UpgradeWorkflowRequest, pb.UpgradeWorkflowResponse
 )
 
-_ALL: Final = 1 << 62
 _UPGRADABLE: Final = (WorkflowState.RUNNING, WorkflowState.PAUSED)
 _GONE: Final = frozenset({"WORKFLOW_ENDED", "WORKFLOW_NOT_FOUND"})
 _HOLDS_FOR_ALL: Final = frozenset({"PERMISSION_DENIED", "UNAUTHENTICATED", "LEVEL_TOO_LOW"})
@@ -57,7 +56,6 @@ class _Workflows(Protocol):
         state: WorkflowState,
         *,
         attributes: Filter,
-        limit: int,
         timeout_ms: int | None,
     ) -> builtins.list[Workflow]: ...
 
@@ -109,7 +107,7 @@ class Upgrade:
         found: dict[str, Workflow] = {}
         for one in (state,) if state else _UPGRADABLE:
             listed = await self._workflows.list(
-                name, one, attributes=attributes, limit=_ALL, timeout_ms=self._timeout_ms
+                name, one, attributes=attributes, timeout_ms=self._timeout_ms
             )
             found |= {workflow.workflow_id: workflow for workflow in listed}
         return sorted(found.values(), key=lambda workflow: -workflow.create_revision)

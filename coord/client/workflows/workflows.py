@@ -7,13 +7,13 @@ import uuid
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from functools import partial
-from typing import Final
 
 from coord.client.blobs.large_values import resolved, whole_workflow
 from coord.client.blobs.transfer import Owner
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.durations import enum_number
 from coord.client.family_types import Parent
+from coord.client.paging import Pager
 from coord.client.tasks.convert import parent_message
 from coord.client.tasks.tracing import traced_start
 from coord.client.transport.channel import ClientMethod
@@ -81,8 +81,6 @@ DECIDE = ClientMethod(_SERVICE + "Decide", pb.DecideRequest, pb.DecideResponse)
 LIST_APPROVALS = ClientMethod(
     _SERVICE + "ListApprovals", pb.ListApprovalsRequest, pb.ListApprovalsResponse, alone=True
 )
-
-_PAGE: Final = 1_000
 
 
 class Workflows(Controls):
@@ -183,23 +181,16 @@ class Workflows(Controls):
         """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
         purged. With `omit_large`, an input or result of more than 1 MiB is not downloaded, and a
         short note takes its place."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
+        request = pb.GetWorkflowRequest(
+            id=workflow_id, without_nodes=without_nodes, accept_pointers=True
+        )
         nodes: builtins.list[pb.WorkflowNode] = []
-        while True:
-            request = pb.GetWorkflowRequest(
-                id=workflow_id,
-                without_nodes=without_nodes,
-                after_node=nodes[-1].name if nodes else "",
-                limit=_PAGE,
-                accept_pointers=True,
-            )
-            reply = await self._core.ask(GET_WORKFLOW, request, deadline, stale)
+        async for reply in Pager(self._core, timeout_ms, stale=stale).pages(
+            GET_WORKFLOW, request, "workflow.nodes", more="more_nodes", after_node="name"
+        ):
             nodes += reply.workflow.nodes
-            if not reply.more_nodes:
-                found = workflow_from(reply.workflow, nodes)
-                return await whole_workflow(self._core, found, timeout_ms, omit=omit_large)
+        found = workflow_from(reply.workflow, nodes)
+        return await whole_workflow(self._core, found, timeout_ms, omit=omit_large)
 
     async def list(
         self,
@@ -207,7 +198,7 @@ class Workflows(Controls):
         state: WorkflowState = WorkflowState.UNKNOWN,
         *,
         attributes: Mapping[str, FactValue | Between] | None = None,
-        limit: int = 100,
+        limit: int | None = None,
         before: int = 0,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
@@ -218,25 +209,14 @@ class Workflows(Controls):
         by range, as in `Between(100, 500)`. An empty filter matches all workflows. For the next
         page, pass the last workflow's `create_revision` as `before`.
         """
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[Workflow] = []
         wanted = enum_number("state", state, WorkflowState)
         equal, ranges = search_messages(attributes)
-        while True:
-            request = pb.ListWorkflowsRequest(
-                name=name,
-                state=wanted,
-                attributes=equal,
-                ranges=ranges,
-                limit=min(limit - len(found), _PAGE),
-                before_revision=found[-1].create_revision if found else before,
-            )
-            reply = await self._core.ask(LIST_WORKFLOWS, request, deadline, stale)
-            found += [workflow_from(one) for one in reply.workflows]
-            if not reply.more or not reply.workflows or len(found) >= limit:
-                return found
+        request = pb.ListWorkflowsRequest(
+            name=name, state=wanted, attributes=equal, ranges=ranges, before_revision=before
+        )
+        return await Pager(self._core, timeout_ms, limit or None, stale).collect(
+            LIST_WORKFLOWS, request, "workflows", workflow_from, before_revision="create_revision"
+        )
 
     async def wait(
         self,
@@ -346,6 +326,7 @@ class Workflows(Controls):
     ) -> AsyncGenerator[bytes | None]:
         """Like `results`, but yield the results and keep only one page in memory at a time.
         `omit_large` works as in `get`."""
+        pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
         if not node:
             shown = await self.get(
                 workflow_id, without_nodes=True, omit_large=True, stale=stale, timeout_ms=timeout_ms
@@ -353,19 +334,16 @@ class Workflows(Controls):
             node = shown.output
             if not node:
                 return
-        end = None if limit is None else first + limit
-        while end is None or first < end:
-            request = pb.NodeResultsRequest(
-                id=workflow_id,
-                node=node,
-                first=first,
-                limit=_PAGE if end is None else min(_PAGE, end - first),
-                task_id="" if task is None else task.task_id,
-                fencing_token=0 if task is None else task.fencing_token,
-                accept_pointers=True,
-            )
-            reply = await self._core.read(NODE_RESULTS, request, timeout_ms, stale=stale)
-            for position, one in enumerate(reply.results, first):
+        request = pb.NodeResultsRequest(
+            id=workflow_id,
+            node=node,
+            first=first,
+            task_id="" if task is None else task.task_id,
+            fencing_token=0 if task is None else task.fencing_token,
+            accept_pointers=True,
+        )
+        async for reply in pager.pages(NODE_RESULTS, request, "results"):
+            for position, one in enumerate(reply.results, request.first):
                 result = one.result if one.HasField("result") else None
                 if result is not None and MARK in result and omit_large:
                     result = TOO_LARGE_TO_SHOW
@@ -375,35 +353,22 @@ class Workflows(Controls):
                         owner = Owner(task.task_id, "", task.fencing_token, node, position)
                     result = await resolved(self._core, result, owner, timeout_ms)
                 yield result
-            first += len(reply.results)
-            if not reply.more or not reply.results:
-                return
+            request.first += len(reply.results)
 
     async def history(
         self,
         workflow_id: str,
         *,
         after: int = 0,
-        limit: int = 10_000,
+        limit: int | None = None,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[WorkflowEvent]:
         """Return a workflow's events, oldest first, starting after event number `after`. A very
         long history loses events from the middle, which shows as a gap in the numbers."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[WorkflowEvent] = []
-        while True:
-            request = pb.HistoryRequest(
-                id=workflow_id,
-                after_number=found[-1].number if found else after,
-                limit=min(limit - len(found), _PAGE),
-            )
-            reply = await self._core.ask(HISTORY, request, deadline, stale)
-            found += [event_from(event) for event in reply.events]
-            if not reply.more or not reply.events or len(found) >= limit:
-                return found
+        request = pb.HistoryRequest(id=workflow_id, after_number=after)
+        pager = Pager(self._core, timeout_ms, limit or None, stale)
+        return await pager.collect(HISTORY, request, "events", event_from, after_number="number")
 
     async def explain(
         self,
@@ -422,7 +387,7 @@ class Workflows(Controls):
         self,
         name: str = "",
         *,
-        limit: int = 100,
+        limit: int | None = None,
         decidable: bool = False,
         workflow_id: str = "",
         stale: Stale | None = None,
@@ -431,21 +396,17 @@ class Workflows(Controls):
         """Return pending human decisions, newest workflow first: open approvals, and dead tasks
         with `on_exhausted: ask`. `name` filters by definition name. With `decidable`, return only
         what the caller may decide now."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
         found: builtins.list[PendingDecision] = []
         request = pb.ListApprovalsRequest(name=name, decidable=decidable, workflow_id=workflow_id)
-        while True:
-            request.limit = min(limit - len(found), _PAGE)
-            reply = await self._core.ask(LIST_APPROVALS, request, deadline, stale)
+        cursor = {"next_revision": "next_revision", "next_place": "next_place"}
+        async for reply in Pager(self._core, timeout_ms, limit or None, stale).pages(
+            LIST_APPROVALS, request, "pending", more="next_revision", **cursor
+        ):
             if (decidable or workflow_id) and not reply.knows_filters:
                 message = "the node runs an older release that cannot filter approvals this way"
                 raise UnimplementedError(message, "UNIMPLEMENTED")
-            found += [pending_from(one) for one in reply.pending]
-            if not reply.next_revision or len(found) >= limit:
-                return found
-            request.next_revision, request.next_place = reply.next_revision, reply.next_place
+            found += map(pending_from, reply.pending)
+        return found
 
     # ---- stepping in
 

@@ -127,7 +127,7 @@ class _Tools:
     async def overview(self) -> Json:
         """List the queues that tasks are submitted to, and the workflows that can be started."""
         queues = [queue.queue for queue in await self._client.queues.list()]
-        definitions = await self._client.workflows.list_definitions()
+        definitions = await self._client.workflows.list_definitions(_LISTED + 1)
         workflows = list(dict.fromkeys(definition.name for definition in definitions))
         return {
             "queues": queues[:_LISTED],

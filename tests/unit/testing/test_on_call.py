@@ -74,7 +74,7 @@ async def test_approvals_lists_what_waits_for_a_person(
         return shop.node("pay").when(boss.approved)
 
     monkeypatch.setattr("coord.core.explain.workflow._LOOKED_AT", 1)
-    monkeypatch.setattr("coord.client.workflows.workflows._PAGE", 3)
+    monkeypatch.setattr("coord.client.paging.PAGE_ROWS", 3)
     shop.broken = {"a"}
     cluster.work(shop.agent)
     first, _ = await flow.start(id="w1"), await flow.start(id="w2")

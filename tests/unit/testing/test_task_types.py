@@ -174,7 +174,7 @@ async def test_a_deploy_changes_a_rate_but_a_restart_or_a_canary_does_not(cluste
 
 
 async def test_a_removed_type_expires_but_another_application_stays(cluster, monkeypatch):
-    monkeypatch.setattr("coord.client.tasks.task_types._PAGE_TYPES", 2)
+    monkeypatch.setattr("coord.client.paging.PAGE_ROWS", 2)
     for names in ["other"], ["job", "old"], ["job"]:
         await (await deploy(cluster, 1, names=names)).stop()
     assert [one[0] for one in await listed(cluster)] == ["job", "old", "other"]
