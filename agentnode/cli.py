@@ -66,6 +66,13 @@ OwnQueues = Annotated[
     ),
 ]
 Slots = Annotated[int, typer.Option("--slots", help="Maximum concurrent tasks per process")]
+Debug = Annotated[
+    bool,
+    typer.Option(
+        "--debug",
+        help="Keep tasks while stopped at a breakpoint, and run all handlers in this process",
+    ),
+]
 Label = Annotated[
     list[str] | None, typer.Option("--label", help="Worker label as key=value; repeatable")
 ]
@@ -167,6 +174,8 @@ class Process:
     log_level: str
     origin: Origin
     metrics_listen: str = ""
+    debug: bool = False
+    has_default_slots: bool = False
 
 
 @app.callback()
@@ -176,6 +185,7 @@ def common_options(_version: Annotated[bool, version_of("agentnode")] = False) -
 
 @app.command()
 def run(
+    context: typer.Context,
     module: Annotated[
         str,
         typer.Argument(
@@ -200,15 +210,30 @@ def run(
     restart_stuck_after: RestartStuck = 0,
     processes: Processes = 1,
     reload: Reload = False,
+    debug: Debug = False,
     parent_pid: Parent = 0,
     metrics_listen: MetricsListen = "",
 ) -> None:
     """Serve the handlers of a Python module."""
     origin, endpoints = _reach(endpoints, credentials, token, namespace)
     process = Process(
-        endpoints, processes, parent_pid, log_format, log_level, origin, metrics_listen
+        endpoints,
+        processes,
+        parent_pid,
+        log_format,
+        log_level,
+        origin,
+        metrics_listen,
+        debug,
+        _has_default_slots(context),
     )
     _prepare(process)
+    if debug and (reload or processes > 1):
+        _stop(
+            EXIT_USAGE,
+            "--debug cannot be combined with --reload or --processes, whose workers have no"
+            " terminal for a debugger: remove one of the options",
+        )
     if reload and not parent_pid:
         folders = _source_folders(module)
         # Python knows outdated bytecode by the size of the source and the second of its change.
@@ -232,11 +257,12 @@ def run(
         restart_stuck_after,
     )
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
-    _serve(runner, config, process)
+    _serve(RegistryRunner(registry) if debug else runner, config, process)
 
 
 @app.command("exec")
 def exec_(
+    context: typer.Context,
     command: Annotated[
         list[str], typer.Argument(metavar="-- CMD ARGS", help="Command to run for each task")
     ],
@@ -288,7 +314,14 @@ def exec_(
     stdout."""
     origin, endpoints = _reach(endpoints, credentials, token, namespace)
     process = Process(
-        endpoints, processes, parent_pid, log_format, log_level, origin, metrics_listen
+        endpoints,
+        processes,
+        parent_pid,
+        log_format,
+        log_level,
+        origin,
+        metrics_listen,
+        has_default_slots=_has_default_slots(context),
     )
     config = _config(
         queues, slots, label, resource, name, lease_ttl_ms, drain_timeout_ms, connect_timeout_ms
@@ -305,6 +338,11 @@ def exec_(
         version=app_version,
     )
     _serve(runner, config, process)
+
+
+def _has_default_slots(context: typer.Context) -> bool:
+    source = context.get_parameter_source("slots")
+    return source is not None and source.name == "DEFAULT"
 
 
 def _reach(
@@ -441,6 +479,8 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
                     process.endpoints,
                     parent_pid=process.parent_pid,
                     keeps_apart=True,
+                    debug=process.debug,
+                    suggests_slots=process.has_default_slots,
                     on_start=on_start,
                     restart=_restart,
                 )

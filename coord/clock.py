@@ -6,6 +6,7 @@ reads them, as attributes of the module.
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable
 from typing import Final
@@ -18,6 +19,21 @@ now_s: Callable[[], float] = time.monotonic
 sure_contact_ms = 0
 """Not 0 where a connection cannot fall silent without an end, as in memory: the time for which
 nobody need hear from the other side."""
+
+paused_s = 0.0
+"""The total time for which the event loop is known to have stood still, as at a breakpoint. No
+response can be read then, so the deadlines of calls exclude it."""
+
+_paused_until_s = 0.0
+_pause_lock: Final = threading.Lock()
+
+
+def note_pause(since_s: float, until_s: float) -> None:
+    """Add an interval to `paused_s`. Several threads may report the same one."""
+    global paused_s, _paused_until_s  # noqa: PLW0603
+    with _pause_lock:
+        paused_s += max(0.0, until_s - max(since_s, _paused_until_s))
+        _paused_until_s = max(_paused_until_s, until_s)
 
 
 def is_virtual() -> bool:

@@ -14,9 +14,11 @@ import structlog
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
+from agentnode.process.backlog import suggest_more_slots
 from agentnode.runners.in_process import Runner
 from agentnode.runners.loop import guarded
 from agentnode.worker.lease_keeper_client import KeeperProcess
+from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.worker import Worker
 from coord.client import Client
 from coord.client.transport.endpoints import VARIABLE
@@ -35,6 +37,8 @@ async def serve(
     *,
     parent_pid: int = 0,
     keeps_apart: bool = False,
+    debug: bool = False,
+    suggests_slots: bool = False,
     on_start: Callable[[Worker], object] = lambda worker: None,
     restart: Callable[[], object] = lambda: os._exit(EXIT_RESTART),
 ) -> None:
@@ -46,7 +50,7 @@ async def serve(
     of this one. With `parent_pid`, the worker also drains when that process is no longer its
     parent. If handlers ignore their cancellation, the function ends the process: nothing else can
     stop them, and their tasks have been given back. `on_start` receives the worker before it
-    runs. It raises what `Worker.run` raises."""
+    runs. With `debug`, it keeps its tasks however long it is paused. It raises what `Worker.run` raises."""
     # A lease ends with its session at the latest, so the session must not be the shorter one.
     session_ttl_ms = max(config.lease_ttl_ms, _SESSION_TTL_MS)
     async with Client(
@@ -63,15 +67,21 @@ async def serve(
         keeper = None
         if keeps_apart:
             nodes = ",".join(client.endpoints)
-            keeper = KeeperProcess(nodes, lambda: (client.session_id, session_ttl_ms))
+            keeper = KeeperProcess(
+                nodes, lambda: (client.session_id, session_ttl_ms), patient=debug
+            )
         worker = Worker(client, runner, config, keeper=keeper)
         on_start(worker)
-        watcher = asyncio.create_task(_stop_without_parent(worker, parent_pid))
+        watchers = [asyncio.create_task(_stop_without_parent(worker, parent_pid))]
+        if suggests_slots:
+            watchers.append(asyncio.create_task(suggest_more_slots(client, worker, config.queues)))
+        pauses = PauseGuard(client, worker, patient=True) if debug else contextlib.nullcontext()
         try:
-            with _signals(worker), guarded():
+            with _signals(worker), guarded(), pauses:
                 await worker.run()
         finally:
-            watcher.cancel()
+            for watcher in watchers:
+                watcher.cancel()
     flush(_LAST_SPANS_S)  # the event loop has nothing left to do
     if worker.wants_restart:
         sys.stderr.flush()

@@ -129,16 +129,19 @@ class Heartbeats:
 
     def _schedule(self, held: HeldTask, renewed_at: float) -> None:
         """Plan the next heartbeat and the end of the lease after a renewal sent at that time."""
-        held.lease_start = renewed_at
+        held.lease_start = max(held.lease_start, renewed_at)  # its response may be read late
         due = renewed_at + held.claim.lease_ttl_ms / 3000
         if held.has_checkpoint or held.has_progress:
             due = min(due, renewed_at + self._report_wait_s(held))
         self._due[held.key] = due
+        self._await_expiry(held)
+
+    def _await_expiry(self, held: HeldTask) -> None:
         timer = self._timers.pop(held.key, None)
         if timer is not None:
             timer.cancel()
         self._timers[held.key] = asyncio.get_running_loop().call_at(
-            held.lease_expires, self._expire, held
+            held.lease_expires, self._expire, held, held.lease_start
         )
 
     def _report_wait_s(self, held: HeldTask) -> float:
@@ -199,12 +202,16 @@ class Heartbeats:
             self._due[held.key] = asyncio.get_running_loop().time() + _RETRY_S
             self._log.error("heartbeat refused", **held.log_fields, reason=result.error.reason)
 
-    def _expire(self, held: HeldTask) -> None:
-        """Give up a lease that is over as far as this process knows. The keeper may have renewed it
-        meanwhile."""
+    def _expire(self, held: HeldTask, lease_start: float) -> None:
+        """Give up a lease that is over as far as this process knows. The keeper or the pause
+        guard may have renewed it meanwhile."""
         if self._keeper is not None:
             self._keeper.hear()
-        if held.key in self._held and held.lease_expires <= asyncio.get_running_loop().time():
+        if held.key not in self._held:
+            return
+        if held.lease_start > lease_start:
+            self._await_expiry(held)
+        else:
             self._lose(held, "no heartbeat succeeded before its lease expired")
 
     def _lose(self, held: HeldTask, detail: str) -> None:

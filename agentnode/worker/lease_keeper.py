@@ -10,7 +10,7 @@ renewed, from when they count, and which ones were refused.
 
 The keeper renews nothing for a worker that is gone or suspended. It also stops when the event loop
 of the worker has been silent for so long that the worker will hardly finish its tasks: other
-workers should get them then.
+workers should get them then. Under `--debug`, it renews for as long as the worker exists.
 
 When the worker dies, the keeper waits for the processes that it left behind (GROUPS_FD lists them),
 and closes its session. Other workers then get its tasks without waiting for the leases to expire.
@@ -68,6 +68,7 @@ class Keeper:
         self._parent_pid = parent_pid
         self._leases: dict[Key, Lease] = {}
         self._session_id = 0
+        self._is_patient = False
         self._session_period_s = 5.0
         self._heard_s = time.monotonic()
         self._news = asyncio.Event()
@@ -82,6 +83,7 @@ class Keeper:
             self._leases[task_id, token] = Lease(ttl_s, since_s + ttl_s / 4, Standing(standing))
             self._news.set()
         self._family = message.get("family", self._family)
+        self._is_patient = message.get("patient", self._is_patient)
         if "session" in message:
             self._session_id, ttl_ms = message["session"]
             self._session_period_s = ttl_ms / 4_000
@@ -169,6 +171,8 @@ class Keeper:
                 await self._news.wait()
 
     def _may_act(self) -> bool:
+        if self._is_patient:
+            return self._has_parent()
         longest_s = max((lease.ttl_s for lease in self._leases.values()), default=0.0)
         patience_s = max(SILENT_S, SILENT_LEASES * longest_s)
         if time.monotonic() - self._heard_s > patience_s:

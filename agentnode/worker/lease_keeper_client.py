@@ -40,7 +40,7 @@ class Listener(Protocol):
 
 class KeeperProcess:
     """The keeper of one worker. `session` returns the id of the session (0 = none is open) and its
-    TTL in ms."""
+    TTL in ms. A `patient` keeper also renews for a suspended or blocked worker."""
 
     def __init__(
         self,
@@ -48,7 +48,9 @@ class KeeperProcess:
         session: Callable[[], tuple[int, int]],
         *,
         command: Sequence[str] = (sys.executable, "-P", "-m", "agentnode.worker.lease_keeper"),
+        patient: bool = False,
     ) -> None:
+        self._patient = patient
         self._endpoints = endpoints
         self._session = session
         self._command = tuple(command)
@@ -135,6 +137,7 @@ class KeeperProcess:
                     process.send_signal(signal.SIGKILL)
 
     async def _say_alive(self, link: Link) -> None:
+        link.send({"patient": self._patient})
         while True:
             if not link.has_backlog:
                 link.send({"session": self._session(), "family": (os.getpgrp(), os.getppid())})

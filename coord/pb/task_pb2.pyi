@@ -276,16 +276,18 @@ class ClaimResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[ClaimedTask, _Mapping]]] = ...) -> None: ...
 
 class HeartbeatItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "checkpoint", "progress_permille")
+    __slots__ = ("task_id", "fencing_token", "checkpoint", "progress_permille", "paused_ms")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_PERMILLE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_MS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     checkpoint: bytes
     progress_permille: int
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ...) -> None: ...
+    paused_ms: int
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., paused_ms: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
     __slots__ = ("header", "items")
