@@ -36,6 +36,7 @@ from agentnode.runners.loop import new_loop
 from agentnode.runners.process_pool import IsolatingRunner
 from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS, endpoints_of
+from coord.embedded.store import StoreError, store_for_command
 from coord.escapes import escape_text
 from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of
 from coord.terminal.interrupts import take_interrupts
@@ -353,9 +354,10 @@ def _reach(
     try:
         origin = origin_of(credentials, token=token, namespace=namespace, endpoints=asked)
         own = origin.read().endpoints
-    except CredentialsError as error:
+        endpoints = endpoints or own or store_for_command("agentnode", origin)
+    except (CredentialsError, StoreError) as error:
         _stop(EXIT_USAGE, str(error))
-    return origin, endpoints or own or DEFAULT_ENDPOINTS
+    return origin, endpoints or DEFAULT_ENDPOINTS
 
 
 def _config(

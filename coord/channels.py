@@ -14,6 +14,7 @@ from typing import Final, Protocol
 import grpc
 import grpc.aio
 
+from coord.embedded.sockets import endpoint_of, short_path, socket_of
 from coord.security.identity import NODE_NAME
 from coord.security.proxies import host_of, is_loopback, proxy_for
 
@@ -81,9 +82,11 @@ def served_in_process(address: str, connect: Callable[[], grpc.aio.Channel]) -> 
 def aio_channel(
     address: str, options: Options = (), security: Security | None = INSECURE
 ) -> grpc.aio.Channel:
-    """Return a channel to `address` (host:port) for the running event loop."""
+    """Return a channel to `address` (host:port or a Unix socket) for the running event loop."""
     if address in _in_process:
         return _in_process[address]()
+    if (path := socket_of(address)) is not None:
+        address, options = endpoint_of(short_path(path)), (*options, *DIRECT)
     if security is None:
         return grpc.aio.insecure_channel(address, options=_options(address, options, security))
     return grpc.aio.secure_channel(

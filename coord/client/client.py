@@ -41,6 +41,7 @@ from coord.client.transport.forks import check_new, forks
 from coord.client.transport.retry import Caller
 from coord.client.workers import Workers
 from coord.client.workflows.workflows import Workflows
+from coord.embedded.directory import directory_of
 from coord.security.credentials import Given
 
 # gRPC reports the end of cancelled calls to the event loop a moment later. If the loop is closed by
@@ -107,6 +108,7 @@ class Client:
             queues=tuple(queues),
             slots=slots,
             compress=compress,
+            store=directory_of(parts[0]) if end_session else None,
         )
         self._end_session = end_session
         self._discovery = Discovery(parts, access)

@@ -15,6 +15,7 @@ import contextlib
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
+from pathlib import Path
 from types import TracebackType
 
 from coord import clock
@@ -34,6 +35,7 @@ from coord.client.transport.errors import (
     UnavailableError,
 )
 from coord.client.transport.retry import Caller, Deadline, given_up
+from coord.embedded.owners import Owner
 from coord.pb import common_pb2
 from coord.pb import session_pb2 as pb
 from coord.records import dataclass
@@ -60,6 +62,7 @@ class SessionOptions:
     queues: tuple[str, ...] = ()
     slots: int = 0
     compress: bool = True
+    store: Path | None = None  # the embedded store that ends the session if this process dies
 
 
 class Session:
@@ -226,6 +229,7 @@ class SessionKeeper:
         self._session: Session | None = None
         self._opening: asyncio.Task[Session] | None = None
         self._keeping: asyncio.Task[None] | None = None
+        self._owner = Owner(options.store)
         self._nonce = os.urandom(16)
         self._callbacks: list[Callable[[int], object]] = []
         self._trouble: CoordError | None = None  # why no session is open yet
@@ -305,14 +309,14 @@ class SessionKeeper:
                 task.cancel()
                 await asyncio.wait({task})
         session, self._session = self._session, None
-        if session is None:
-            return
-        session.end()
-        if end_session:
+        if session is not None:
+            session.end()
+        if session is not None and end_session:
             request = pb.CloseSessionRequest(session_id=session.session_id)
             with contextlib.suppress(CoordError):  # then it ends by itself, a TTL from now
                 timeout_ms = min(self._timeout_ms, CLOSE_TIMEOUT_MS)
                 await self._caller.call(CLOSE_SESSION, request, Deadline(timeout_ms), last=True)
+        self._owner.close()
 
     async def _open(self) -> Session:
         """Open a session. The nonce makes every repeat open the same one. A new nonce is drawn only
@@ -320,7 +324,7 @@ class SessionKeeper:
         options = self._options
         request = pb.OpenSessionRequest(
             ttl_ms=options.ttl_ms,
-            nonce=self._nonce,
+            nonce=self._owner.mark() + self._nonce,
             kind=options.kind,
             name=options.name,
             labels=dict(options.labels),

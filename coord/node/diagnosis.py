@@ -9,15 +9,16 @@ import shutil
 import statistics
 import time
 from concurrent.futures import Future
+from pathlib import Path
 from threading import Thread
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from coord.node.config import ServerConfig
-from coord.node.security import NodeSecurity
 from coord.pb import cluster_pb2 as pb
 from coord.runtime.machine_memory import usable_memory_bytes
-from coord.security.bundle import ends_at, read_bundle
 from coord.wal.filesystem import FileSystem
+
+if TYPE_CHECKING:
+    from coord.node.security import NodeSecurity
 
 PROBE_FILE: Final = "sync-probe"
 PROBE_TIMEOUT_S: Final = 2.0
@@ -59,8 +60,15 @@ class MachineInspector:
     """Reports a node's disk, memory, certificates and timeouts. At most one disk probe runs at a
     time, even if the disk hangs."""
 
-    def __init__(self, config: ServerConfig, fs: FileSystem, security: NodeSecurity | None) -> None:
-        self._config = config
+    def __init__(
+        self,
+        data_dir: Path | None,
+        election_timeout_ms: int,
+        fs: FileSystem,
+        security: NodeSecurity | None,
+    ) -> None:
+        self._data_dir = data_dir
+        self._election_timeout_ms = election_timeout_ms
         self._fs = fs
         self._security = security
         self._memory_bytes = usable_memory_bytes()
@@ -69,16 +77,17 @@ class MachineInspector:
 
     async def __call__(self) -> pb.NodeDiagnosis:
         """Return the fields of a diagnosis that describe the machine."""
-        config = self._config
         found = pb.NodeDiagnosis(
-            memory_bytes=self._memory_bytes, election_timeout_ms=config.election_timeout_ms
+            memory_bytes=self._memory_bytes, election_timeout_ms=self._election_timeout_ms
         )
         if self._security is not None:
+            from coord.security.bundle import ends_at, read_bundle  # loads cryptography
+
             files = self._security.certificates.files
             found.certificate_begins_unix_ms = int(files.begins_at.timestamp() * 1000)
             last = max(map(ends_at, read_bundle(files.roots)))
             found.ca_expires_unix_ms = int(last.timestamp() * 1000)
-        if not config.in_memory:
+        if self._data_dir is not None:
             found.disk.CopyFrom(await self._disk())
         return found
 
@@ -97,4 +106,4 @@ class MachineInspector:
             return pb.DiskDiagnosis(error=f"no response within {PROBE_TIMEOUT_S:g} s")
 
     def _run(self, probe: Future[pb.DiskDiagnosis]) -> None:
-        probe.set_result(measure_disk(self._fs, str(self._config.data_dir)))
+        probe.set_result(measure_disk(self._fs, str(self._data_dir)))

@@ -23,7 +23,7 @@ from coord.node.disk_health import DiskReports
 from coord.node.metrics import make_exporter
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
-from coord.node.wiping import Wiper
+from coord.node.wiping import attach_wiper
 from coord.ratelimit import LogLimiter
 from coord.replication.election import ElectionTimes
 from coord.replication.errors import EngineVersionError, FatalReplicaError, RemovedFromClusterError
@@ -173,11 +173,7 @@ class Node:
     def _start_wiper(self) -> None:
         server, folder = self.server, self.config.data_dir
         if folder is not None and isinstance(server.replicator, PySyncObjReplicator):
-            marker = folder / "snapshots" / "wiped"
-            wiper = Wiper(server.history, server.backend.values, server.replicator.wipe, marker)
-            server.state_machine.on_applied(wiper.on_applied)
-            server.state_machine.on_restored(wiper.on_restored)
-            server.backend.wipe_status = wiper.status
+            wiper = attach_wiper(server, server.replicator, folder)
             self._watching.append(asyncio.create_task(wiper.run(), name="wiper"))
 
     def _start_copier(self) -> None:
@@ -222,7 +218,9 @@ class Node:
             hold_back_ms=config.hold_back_ms,
             election_timeout_ms=config.election_timeout_ms,
             debug=config.log_level == "debug",
-            inspect=MachineInspector(config, self._machine.fs, self.security),
+            inspect=MachineInspector(
+                folder, config.election_timeout_ms, self._machine.fs, self.security
+            ),
             certificates=self.security,
             security=self.security,
             authority=self.security.authority if self.security else None,

@@ -17,6 +17,8 @@ import structlog
 from coord.core.base.request import Event
 from coord.history.history import History
 from coord.history.store import Store
+from coord.replication.host.replicator import PySyncObjReplicator
+from coord.rpc.server import RpcServer
 from coord.runtime.parts import Part
 from coord.values.errors import StoreReplacedError
 from coord.values.front import Values
@@ -151,3 +153,13 @@ class Wiper(Part):
 async def _until(condition: Callable[[], bool]) -> None:
     while not condition():  # noqa: ASYNC110 - the replica has no notifications
         await asyncio.sleep(_POLL_S)
+
+
+def attach_wiper(server: RpcServer, replicator: PySyncObjReplicator, folder: Path) -> Wiper:
+    """Return a wiper for the node whose data is in `folder`. The caller runs it."""
+    marker = folder / "snapshots" / "wiped"
+    wiper = Wiper(server.history, server.backend.values, replicator.wipe, marker)
+    server.state_machine.on_applied(wiper.on_applied)
+    server.state_machine.on_restored(wiper.on_restored)
+    server.backend.wipe_status = wiper.status
+    return wiper

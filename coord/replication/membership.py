@@ -114,6 +114,11 @@ def _with(present: Membership, new: Member) -> tuple[Member, ...]:
         refuse(
             MembershipRefusal.TOO_MANY_MEMBERS, f"a cluster can have at most {MAX_MEMBERS} members"
         )
+    if new.peer_address and not all(member.peer_address for member in present.members):
+        refuse(
+            MembershipRefusal.TOO_MANY_MEMBERS,
+            "an embedded store has only one member; restore its backup into a cluster instead",
+        )
     taken = {a for m in present.members for a in (m.peer_address, m.client_address)}
     if taken & {new.peer_address, new.client_address} or new.peer_address == new.client_address:
         refuse(

@@ -68,6 +68,10 @@ class ClusterClock:
         from another leader."""
         self._running = False
 
+    def skip(self, duration_ms: int) -> None:
+        """Jump ahead. An embedded store uses this to count the time during which it was stopped."""
+        self.on_applied(self.stamp_ms() + duration_ms)
+
     def on_applied(self, stamp_ms: int) -> None:
         """Take over the stamp of an applied entry, if it is later than the time of this clock."""
         if stamp_ms <= self._last_stamp_ms:

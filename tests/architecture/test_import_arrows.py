@@ -41,7 +41,9 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # Certificates, tokens and passwords.
     "coord.security": (),
     # Makes all gRPC channels, and opens all ports.
-    "coord.channels": ("coord.security",),
+    "coord.channels": ("coord.embedded", "coord.security"),
+    "coord.embedded": (),
+    "coord.embedded.store": ("coord.client", "coord.embedded", "coord.security"),
     "coord.clock": (),
     # Definitions of workflows, and their digest, which nodes make too.
     "coord.workflow": (),
@@ -120,6 +122,18 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
     ),
     "coord.node.config": ("coord.core", "coord.replication", "coord.security"),
+    "coord.node.embedded": (
+        "coord.codec",
+        "coord.core",
+        "coord.embedded",
+        "coord.node",
+        "coord.node.grpc_io",
+        "coord.replication",
+        "coord.rpc",
+        "coord.runtime",
+        "coord.terminal",
+        "coord.wal",
+    ),
     "coord.node.grpc_io": (),
     "coord.node.serve": ("coord.node", "coord.node.config"),
     "coord.node.join": (
@@ -133,6 +147,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # What all commands share at a terminal.
     "coord.terminal": (),
     "coord.client": (
+        "coord.embedded",
         "coord.tracing",
         "coord.backup",
         "coord.audit_chain",
@@ -162,6 +177,8 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.integrations": ("agentnode", "coord.client", "coord.clock"),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
+        "coord.embedded",
+        "coord.embedded.store",
         "coord.backup",
         "coord.backup.stopped",
         "coord.recovery",
@@ -184,6 +201,8 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.workflow",
     ),
     "agentnode": (
+        "coord.embedded",
+        "coord.embedded.store",
         "coord.tracing",
         "coord.cron",
         "coord.client",

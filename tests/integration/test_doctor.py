@@ -14,7 +14,6 @@ import pytest
 
 from coord.client import Client
 from coord.node import diagnosis
-from coord.node.config import load_config
 from coord.node.diagnosis import PROBE_FILE, MachineInspector, measure_disk
 from coord.node.node import Hardware, Node
 from coord.security.credentials import Credentials, save_credentials
@@ -113,7 +112,7 @@ async def test_a_hanging_disk_is_reported_and_probed_only_once(
     monkeypatch.setattr(diagnosis, "_REUSE_S", 0)
     recovered = threading.Event()
     disk = FaultyDisk(recovered.wait)
-    inspect = MachineInspector(load_config({"data_dir": str(tmp_path)}), disk, None)
+    inspect = MachineInspector(tmp_path, 600, disk, None)
     try:
         for found in [await inspect(), *await asyncio.gather(inspect(), inspect())]:
             assert found.disk.error == "no response within 0.05 s"

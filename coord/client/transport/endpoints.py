@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from coord.embedded.sockets import socket_of
+
 DEFAULT_ENDPOINTS: Final = "127.0.0.1:7400"
 VARIABLE: Final = "COORD_ENDPOINTS"
 
@@ -37,6 +39,8 @@ def _checked(endpoint: str, source: str) -> str:
     if not isinstance(endpoint, str):
         raise TypeError(f"an endpoint must be a HOST:PORT string, not {type(endpoint).__name__}")
     endpoint = endpoint.strip()
+    if socket_of(endpoint) is not None:  # an embedded store
+        return endpoint
     found = _ENDPOINT.fullmatch(endpoint)
     if not found or not 0 < int(found[2]) < 65_536:
         raise ValueError(f"endpoint {endpoint[:200]!r} is not HOST:PORT{source}")

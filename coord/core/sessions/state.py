@@ -64,6 +64,11 @@ class Session:
         """What tells whether another request opens the same session again."""
         return (self.namespace, self.user, self.opened_with, self.nonce)
 
+    @property
+    def is_embedded(self) -> bool:
+        """Whether an embedded store closes the session as soon as its process ends."""
+        return self.nonce.startswith(b"embedded:")
+
     def belongs_to(self, caller: Caller | None) -> bool:
         """Return whether a caller may use the session. Without rules, everybody may."""
         return caller is None or caller.owns(self.user, self.session_id, self.opened_with)

@@ -143,9 +143,9 @@ class ReplicaDriver:
 
     # Events
 
-    def start_ticking(self) -> None:
+    def start_ticking(self, *, immediately: bool = False) -> None:
         """Tick the replica while this node takes part."""
-        self._tick_in(self._tick_s)
+        self._tick_in(0 if immediately else self._tick_s)
 
     def _tick_in(self, delay_s: float) -> None:
         self._resting_since = None

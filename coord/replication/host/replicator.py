@@ -213,8 +213,11 @@ class PySyncObjReplicator:
         if values is not None:
             replica.health.watch("values", lambda: StoreState(values.progress), vital=True)
         links.transport.set_peers(replica.known_peers.addresses)
-        await links.transport.start()
-        driver.start_ticking()
+        if config.own.peer_address:
+            await links.transport.start()
+        else:  # an embedded store has no peers, and no leader to wait for
+            replica.context.election.lost_leader(self._clock.now())
+        driver.start_ticking(immediately=not config.own.peer_address)
         self._tasks = [asyncio.create_task(watch_directory(storage.check_in_place, self.fail))]
 
     def watch_store(self, name: str, report: Callable[[], StoreState]) -> None:

@@ -1,0 +1,131 @@
+"""Connects to the node of an embedded store, and starts one if none is running.
+
+Each process that uses the store keeps a connection to the control socket. The node sends one line
+on it, READY or an error message, and exits when the last connection closes. The process that gets
+the directory's lock creates the socket and passes both to a new node, so others can connect while
+that node is still starting.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+import time
+from io import FileIO
+from pathlib import Path
+from typing import Final
+
+from coord.embedded.directory import CONTROL, LOCK, LOG, Directory
+from coord.embedded.owners import closed_on_fork, try_lock
+from coord.embedded.sockets import short_path
+
+READY: Final = "ready"
+
+_START_TIMEOUT_S: Final = 120.0
+_RETRY_S: Final = 0.01
+_MAX_LINE_BYTES: Final = 8_192
+
+Node = subprocess.Popen[bytes]
+
+
+def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
+    """Block until a node is ready. Return the control connection, and the node if this call
+    started it. Raises StoreError, or OSError if a file operation fails."""
+    deadline_s = time.monotonic() + _START_TIMEOUT_S
+    while time.monotonic() < deadline_s:
+        if not directory.is_in_place():
+            raise directory.error("it was deleted or moved while in use; restart the program")
+        with contextlib.ExitStack() as on_failure:
+            link = on_failure.enter_context(closed_on_fork(socket.socket(socket.AF_UNIX)))
+            link.settimeout(_START_TIMEOUT_S)
+            node, answer = None, ""
+            # These errors mean that another process's node is just starting or stopping.
+            with contextlib.suppress(
+                ConnectionError, FileNotFoundError, BlockingIOError, TimeoutError
+            ):
+                node = _dial(directory, link)
+                answer = _read_line(link)
+            if answer == READY:
+                link.settimeout(None)
+                on_failure.pop_all()
+                return link, node
+        if node is not None:
+            _end(node)
+            if not answer and directory.is_in_place():
+                answer = f"its node exited with code {node.returncode}; see {directory.path / LOG}"
+        if answer:
+            raise directory.error(answer)
+        time.sleep(_RETRY_S)
+    raise directory.error(
+        f"its node did not respond within {_START_TIMEOUT_S:g} s; see {directory.path / LOG}, and "
+        f"end the process whose ID is in {LOCK}"
+    )
+
+
+def _dial(directory: Directory, link: socket.socket) -> Node | None:
+    address = str(short_path(directory.path / CONTROL))
+    with closed_on_fork(FileIO(directory.path / LOCK, "a")) as lock:
+        if not try_lock(lock):
+            link.connect(address)
+            return None
+        for stale in directory.path.glob("*.sock"):
+            stale.unlink()
+        with closed_on_fork(socket.socket(socket.AF_UNIX)) as listener:
+            listener.bind(address)
+            (directory.path / CONTROL).chmod(0o600)
+            listener.listen(socket.SOMAXCONN)
+            link.connect(address)
+            return _spawn(directory, lock.fileno(), listener.fileno())
+
+
+def _spawn(directory: Directory, *handles: int) -> Node:
+    import fcntl  # not available on Windows
+
+    with contextlib.ExitStack() as stack:
+        log = stack.enter_context(FileIO(directory.path / LOG, "a"))
+        # If this process has closed its standard streams, the handles may have their numbers.
+        fds = [fcntl.fcntl(one, fcntl.F_DUPFD_CLOEXEC, 3) for one in handles]
+        for fd in fds:
+            stack.callback(os.close, fd)
+        try:
+            return subprocess.Popen(
+                [sys.executable, "-P", "-m", "coord.node.embedded", *map(str, fds), directory.path],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                pass_fds=fds,
+                env=_environment(),
+                umask=0o077,
+                start_new_session=True,  # out of reach of Ctrl-C and of a closing terminal
+            )
+        except OSError as error:
+            raise directory.error(f"cannot run {sys.executable!r}: {error.strerror}") from None
+
+
+def _environment() -> dict[str, str]:
+    """Return an environment in which the node imports the same packages as this process."""
+    root = str(Path(__file__).parents[2])
+    paths = [os.path.abspath(path) for path in sys.path if path]
+    # Entries before the standard library are the application's, and could shadow any module.
+    library = os.path.dirname(os.__file__)
+    first = paths.index(library) if library in paths else 0
+    own = [] if root in paths[first:] else [root]
+    return {**os.environ, "PYTHONPATH": os.pathsep.join([*own, *paths[first:], *paths[:first]])}
+
+
+def _read_line(link: socket.socket) -> str:
+    line = b""
+    while not line.endswith(b"\n") and (more := link.recv(_MAX_LINE_BYTES)):
+        line += more
+    return line.decode(errors="replace").strip()
+
+
+def _end(node: Node) -> None:
+    try:
+        node.wait(1)
+    except subprocess.TimeoutExpired:
+        node.kill()
+        node.wait()

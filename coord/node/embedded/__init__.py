@@ -1,0 +1,1 @@
+"""The process that serves an embedded store. `coord.embedded` starts it."""
