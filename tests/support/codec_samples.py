@@ -280,7 +280,11 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER,
             items=[
                 task_pb2.HeartbeatItem(
-                    task_id="t1", fencing_token=2, checkpoint=b"c", progress_permille=30
+                    task_id="t1",
+                    fencing_token=2,
+                    checkpoint=b"c",
+                    progress_permille=30,
+                    paused_ms=7,
                 ),
                 task_pb2.HeartbeatItem(
                     task_id="t2", fencing_token=3, checkpoint=b"", progress_permille=0
@@ -290,7 +294,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         ),
         HeartbeatTasks(
             [
-                HeartbeatItem("t1", 2, b"c", 30),
+                HeartbeatItem("t1", 2, b"c", 30, 7),
                 HeartbeatItem("t2", 3, b"", 0),
                 HeartbeatItem("t3", 4, None, None),
             ]

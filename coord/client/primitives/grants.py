@@ -107,11 +107,12 @@ class _Held:
         self.wanted = wanted
         self.lost = _HeldLost(self._until_s, on_lost)
         self._own_end_s = math.inf
+        self.extended_to_s = 0.0  # by another thread
         self._expiry: asyncio.TimerHandle | None = None
         session.watch(self.lost)
 
     def _until_s(self) -> float:
-        return min(self._own_end_s, self.session.alive_until_s)
+        return min(max(self._own_end_s, self.extended_to_s), self.session.alive_until_s)
 
     def renew(self, left_ms: int) -> None:
         """Note that the lock's own TTL ends after this time, unless it is refreshed."""
@@ -121,8 +122,15 @@ class _Held:
             self.lost.set()  # its holder was told that it is lost before this came
             return
         self._own_end_s = clock.now_s() + left_ms / 1_000
+        self._await_expiry()
+
+    def _await_expiry(self, reached_s: float | None = None) -> None:
+        end_s = max(self._own_end_s, self.extended_to_s)
+        if end_s == reached_s:
+            self.lost.set()
+            return
         loop = asyncio.get_running_loop()
-        self._expiry = loop.call_later(left_ms / 1_000, self.lost.set)
+        self._expiry = loop.call_later(end_s - clock.now_s(), self._await_expiry, end_s)
 
     def drop(self) -> None:
         """Tell the holder nothing more, except that the lock is gone."""
@@ -159,6 +167,7 @@ class Grants:
         self._losses = LossWatch(core, self._ended)
         self._cleanups = Cleanups(self._is_held)
         self._last_holder = 0
+        self.refreshed: set[LockGrant] = set()  # those with a TTL that a block keeps renewing
 
     async def acquire(
         self, wanted: Wanted, wait_ms: int, timeout_ms: int | None
@@ -243,6 +252,11 @@ class Grants:
             held.renew(_left_ms(reply.ttl_ms, sent_at_s))
         return reply.ttl_ms
 
+    def extend(self, grant: LockGrant, until_s: float) -> None:
+        """Record a refresh that another client has made. Any thread may call this."""
+        if (held := self._held.get(grant.fencing_token)) is not None:
+            held.extended_to_s = until_s
+
     async def set_value(self, grant: LockGrant, value: bytes, timeout_ms: int | None) -> None:
         deadline = self._core.deadline(timeout_ms)
         session = await self._session_of(grant, deadline)
@@ -258,6 +272,9 @@ class Grants:
     async def holding(self, grant: LockGrant, timeout_ms: int | None) -> AsyncIterator[LockGrant]:
         """Keep a grant for the duration of a block, and release it on exit."""
         refreshing = asyncio.ensure_future(self._keep_refreshed(grant)) if grant.ttl_ms else None
+        if refreshing is not None:
+            self.refreshed.add(grant)
+            refreshing.add_done_callback(lambda _: self.refreshed.discard(grant))
         try:
             yield grant
         except BaseException:
@@ -341,6 +358,7 @@ class Grants:
             self._losses.add(session, name, token)
         if ttl_ms:
             left_ms = reply.lock.remaining_ms or _left_ms(ttl_ms, asked_at_s)
+            held.extended_to_s = 0.0  # the new TTL may be shorter
             held.renew(min(left_ms, ttl_ms))
         return LockGrant(name, wanted.holder or "", token, session.session_id, ttl_ms, held.lost)
 

@@ -138,6 +138,7 @@ def _heartbeat_item(m: task_pb2.HeartbeatItem) -> HeartbeatItem:
         m.fencing_token,
         m.checkpoint if m.HasField("checkpoint") else None,
         m.progress_permille if m.HasField("progress_permille") else None,
+        m.paused_ms,
     )
 
 

@@ -105,6 +105,16 @@ def note_progress(ctx: Context, task: Task, lease: Lease) -> None:
         lease.progress_due_at_ms = ctx.now_ms + task.options.progress_timeout_ms
 
 
+def postpone_timeouts(ctx: Context, task: Task, lease: Lease, paused_ms: int) -> None:
+    """Exclude a pause from an attempt's timeouts. Neither moves further away than its full length
+    plus one lease, so time cannot be saved up. The caller arms the task."""
+    options, from_ms = task.options, ctx.now_ms + lease.ttl_ms
+    if due_ms := lease.attempt_ends_at_ms:
+        lease.attempt_ends_at_ms = min(due_ms + paused_ms, from_ms + options.attempt_timeout_ms)
+    if due_ms := lease.progress_due_at_ms:
+        lease.progress_due_at_ms = min(due_ms + paused_ms, from_ms + options.progress_timeout_ms)
+
+
 def expire_task(ctx: Context, tables: TaskTables, serial: int) -> None:
     """Handle the timer of a task."""
     _task_due(ctx, tables, tables.tasks[serial])

@@ -31,7 +31,13 @@ from coord.core.scheduling.needs import check_charges
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.accounting import resize, task_size
-from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progress, settle_task
+from coord.core.tasks.attempts.leases import (
+    ItemOutcome,
+    held_under,
+    note_progress,
+    postpone_timeouts,
+    settle_task,
+)
 from coord.core.tasks.attempts.reservations import waive_estimates
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
 from coord.core.tasks.cache.entries import keep_result
@@ -82,6 +88,7 @@ class HeartbeatItem:
     fencing_token: int
     checkpoint: Value | None = None
     progress_permille: int | None = None
+    paused_ms: int = 0
 
 
 @dataclass(slots=True)
@@ -116,6 +123,8 @@ def _heartbeat_item(ctx: Context, tables: TaskTables, item: HeartbeatItem) -> It
         return held
     task, lease = held
     lease.expires_at_ms = ctx.now_ms + lease.ttl_ms
+    if item.paused_ms:
+        postpone_timeouts(ctx, task, lease, item.paused_ms)
     if item.checkpoint is not None:
         task.checkpoint = ctx.refs.replace(task.queue[0], task.checkpoint, item.checkpoint)
         size = task_size(task, compact=False)
@@ -129,6 +138,11 @@ def _heartbeat_item(ctx: Context, tables: TaskTables, item: HeartbeatItem) -> It
     return _done(task)
 
 
+def _without_pauses(command: HeartbeatTasks) -> None:
+    for item in command.items:
+        item.paused_ms = 0
+
+
 HEARTBEAT: Final = CommandSpec(
     HeartbeatTasks,
     _heartbeat,
@@ -137,7 +151,7 @@ HEARTBEAT: Final = CommandSpec(
     settle=_settle_items,
     cost=_items_cost,
     legacy_digest=legacy.heartbeat_digest,
-    trims=(compression_trim("items", "checkpoint"),),
+    trims=(compression_trim("items", "checkpoint"), Trim(LIFECYCLE_LEVEL, _without_pauses)),
 )
 
 
