@@ -40,7 +40,7 @@ from coord.workflow.expressions import (
 )
 from coord.workflow.pitfalls import pitfalls_of
 from coord.workflow.problems import DefinitionWarning, Problem
-from coord.workflow.schemas import json_bytes
+from coord.workflow.strict_json import json_bytes
 
 N = TypeVar("N", bound="NodeBuilder")
 

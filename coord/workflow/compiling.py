@@ -34,7 +34,7 @@ from coord.workflow.forms import (
 from coord.workflow.lists import nodes_mapped, read_lists
 from coord.workflow.problems import MAX_PROBLEMS, DefinitionError, Path, Problem, shown
 from coord.workflow.requirements import requirement_of
-from coord.workflow.schemas import json_bytes, schema_problems
+from coord.workflow.strict_json import json_bytes
 from coord.workflow.validating import filled
 
 _NEEDS: Final = frozenset(one.name for one in scheduling_pb2.Needs.DESCRIPTOR.fields)
@@ -85,7 +85,10 @@ class _Reader:
             read_keys(found, form, self.problems)
         if isinstance(nodes, dict):
             found.nodes.extend(self._nodes(nodes))
-        self.problems += schema_problems(self._schemas)
+        if self._schemas:
+            from coord.workflow.schemas import schema_problems  # jsonschema is slow to import
+
+            self.problems += schema_problems(self._schemas)
         return found
 
     def _nodes(self, nodes: dict[str, Any]) -> list[pb.NodeSpec]:

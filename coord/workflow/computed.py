@@ -17,7 +17,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.enums import name_of, number_of
 from coord.workflow.forms import DefinitionForm, SourceForm
 from coord.workflow.problems import Path, Problem, shown
-from coord.workflow.schemas import json_bytes
+from coord.workflow.strict_json import json_bytes
 from coord.workflow.validating import filled
 
 MAX_COMPUTED: Final = 16

@@ -16,7 +16,7 @@ from typing import Any, Final
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.forms import MAX_ITEMS, ListForm
 from coord.workflow.problems import Path, Problem, shown
-from coord.workflow.schemas import json_bytes
+from coord.workflow.strict_json import json_bytes
 from coord.workflow.validating import filled
 
 MAX_LISTS: Final = 8

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 import jsonschema
 import regex
@@ -19,6 +19,7 @@ from referencing.jsonschema import DRAFT202012
 
 from coord.workflow import sandbox
 from coord.workflow.problems import Path, Problem, shown
+from coord.workflow.strict_json import reject_constant
 
 DRAFT: Final = jsonschema.Draft202012Validator
 MAX_SCHEMA_BYTES: Final = 65_536  # of all schemas in a definition
@@ -41,22 +42,6 @@ _FLAGS: Final = re.compile(r"\(\?[-a-zA-Z]")
 
 _Found = list[tuple[int, str, Path, bool]]
 """Problems as the sandbox returns them: the index of the schema, message, path and `of_key`."""
-
-
-def json_bytes(value: object) -> bytes:
-    """Return a value as JSON, always in the same form. Raises ValueError if there is none."""
-    try:
-        text = json.dumps(
-            value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), sort_keys=True
-        )
-    except TypeError as error:
-        raise ValueError(str(error)) from None
-    return text.encode()
-
-
-def reject_constant(name: str) -> NoReturn:
-    """Reject NaN and Infinity, for `json.loads(parse_constant=...)`."""
-    raise ValueError(f"{name} is not a number in JSON")
 
 
 def schema_problems(schemas: Mapping[Path, bytes], *, on_node: bool = False) -> list[Problem]:

@@ -17,7 +17,8 @@ from referencing import Registry
 from referencing.exceptions import Unresolvable
 
 from coord.workflow import sandbox
-from coord.workflow.schemas import CPU_S_PER_BYTE, DRAFT, error_text, reject_constant, subschemas
+from coord.workflow.schemas import CPU_S_PER_BYTE, DRAFT, error_text, subschemas
+from coord.workflow.strict_json import reject_constant
 
 _MAX_ERRORS: Final = 10
 _MAX_PATH_CHARS: Final = 300

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from coord.workflow.schemas import reject_constant
+from coord.workflow.strict_json import reject_constant
 from coord.workflow.syntax.document import MAX_DEPTH, Close, Event, Mark, Open, Scalar, fatal
 
 _TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{}]|[^][{}\s:,"]+|\n')

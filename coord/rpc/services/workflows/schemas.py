@@ -1,7 +1,7 @@
 """The JSON Schemas of workflows: inputs and answers are compared with them before they are logged.
 
 Schemas and values come from users, so the work happens in `coord.workflow.sandbox`. A thread waits
-for it."""
+for it. That thread also imports the validators, which would slow every start of a node."""
 
 from __future__ import annotations
 
@@ -21,9 +21,7 @@ from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, checked
 from coord.rpc.services.sandboxed import Sandboxed
 from coord.runtime import errors
-from coord.workflow.problems import Path
-from coord.workflow.schemas import schema_problems
-from coord.workflow.values import value_problems
+from coord.workflow.problems import Path, Problem
 
 _MAX_MESSAGE_CHARS: Final = 4_000
 
@@ -60,9 +58,7 @@ class WorkflowSchemas:
                 schemas[(f"nodes.{node.name}.approve.answer_schema",)] = node.does.answer_schema
         schemas = {path: schema for path, schema in schemas.items() if schema}
         if schemas and (
-            found := await self._sandboxed.run(
-                call, partial(schema_problems, schemas, on_node=True)
-            )
+            found := await self._sandboxed.run(call, partial(_schema_problems, schemas))
         ):
             field = found[0].path[0]
             own = [replace(one, path=one.path[1:]) for one in found if one.path[0] == field]
@@ -70,11 +66,23 @@ class WorkflowSchemas:
 
     async def _compare(self, call: Call, field: str, schema: bytes, value: bytes) -> None:
         if schema:
-            _raise(field, await self._sandboxed.run(call, partial(value_problems, schema, value)))
+            _raise(field, await self._sandboxed.run(call, partial(_value_problems, schema, value)))
 
     async def _compare_upload(self, call: Call, schema: bytes, pointer: bytes) -> None:
-        compare = partial(value_problems, schema)
+        compare = partial(_value_problems, schema)
         _raise("input", await self._sandboxed.run_on_upload(call, pointer, compare))
+
+
+def _schema_problems(schemas: dict[Path, bytes]) -> list[Problem]:
+    from coord.workflow.schemas import schema_problems
+
+    return schema_problems(schemas, on_node=True)
+
+
+def _value_problems(schema: bytes, value: bytes | list[bytes]) -> list[str]:
+    from coord.workflow.values import value_problems
+
+    return value_problems(schema, value)
 
 
 def _raise(field: str, problems: Iterable[str]) -> None:
