@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from importlib import import_module
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
 from coord.backup.errors import BackupError
-from coord.cli.exits import INTERRUPTED, REFUSED, USAGE, CommandError, explain
-from coord.cli.remote import (
+from coord.cli.catalog import MODULES, SECTIONS
+from coord.cli.common import (
     Common,
     CredentialsOption,
     EndpointsOption,
@@ -24,63 +24,13 @@ from coord.cli.remote import (
     TimeoutOption,
     TokenOption,
 )
-from coord.client.transport.errors import CoordError
+from coord.cli.exits import INTERRUPTED, REFUSED, USAGE, CommandError, explain
 from coord.recovery.errors import RecoveryError
 from coord.terminal.entry import WrongUsageError, complain, leave_a_broken_pipe, run_app
-from coord.terminal.help import PlainGroup
+from coord.terminal.help import PlainGroup, write_options
 from coord.terminal.imports import without_collections
 from coord.terminal.options import version_of
 from coord.terminal.text import os_reason
-
-MODULES: Final = {
-    "status": "cluster.status",
-    "doctor": "cluster.doctor",
-    "digest": "cluster.digest",
-    "whoami": "auth.identity",
-    "login": "auth.identity",
-    "new": "new",
-    "demo": "demo",
-    "local": "cluster.local",
-    "serve": "cluster.node",
-    "dev": "cluster.node",
-    "web": "cluster.web",
-    "mcp": "mcp",
-    "init": "cluster.init",
-    "recover": "cluster.recover",
-    "task": "tasks.task",
-    "workflow": "workflows.workflow",
-    "history": "tasks.history",
-    "erase": "tasks.erase",
-    "schedule": "tasks.schedule",
-    "queue": "tasks.queue",
-    "limit": "tasks.limit",
-    "worker": "tasks.worker",
-    "deployment": "tasks.deployment",
-    "session": "tasks.session",
-    "lock": "keys.lock",
-    "semaphore": "keys.semaphore",
-    "barrier": "keys.barrier",
-    "election": "keys.election",
-    "group": "keys.group",
-    "kv": "keys.kv",
-    "lease": "keys.lease",
-    "board": "keys.board",
-    "blob": "keys.blob",
-    "topic": "messages.topic",
-    "mailbox": "messages.mailbox",
-    "cluster": "cluster.cluster",
-    "leader": "cluster.leader",
-    "member": "cluster.member",
-    "quota": "cluster.quota",
-    "backup": "cluster.backup",
-    "user": "auth.user",
-    "role": "auth.role",
-    "token": "auth.token",
-    "audit": "auth.audit",
-    "certificate": "cluster.init",
-    "chaos": "chaos",
-}
-"""The module in `coord.cli` of each command and group, in the order of the help page."""
 
 
 class LazyCommands(PlainGroup):
@@ -89,6 +39,14 @@ class LazyCommands(PlainGroup):
     def list_commands(self, ctx: Any) -> list[str]:
         """Return the names of all commands."""
         return list(MODULES)
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write the commands by section, without importing any, and then the options."""
+        width = max(map(len, MODULES))
+        for title, rows in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), summary) for name, _, summary in rows])
+        write_options(self, ctx, formatter)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         """Return a command, or None if there is none of this name. Then all are imported, because
@@ -120,6 +78,7 @@ def _empty_app() -> typer.Typer:
         name="coord",
         cls=LazyCommands,
         help="A replicated coordination store for fleets of agents.",
+        epilog="Run 'coord COMMAND --help' for a command's options and subcommands.",
         no_args_is_help=True,
         rich_markup_mode=None,
         pretty_exceptions_enable=False,
@@ -154,14 +113,26 @@ def whole_app() -> typer.Typer:
 app = _empty_app()
 
 
+def _run_explained() -> int:
+    """Run the command, and turn an error of the client into a CommandError."""
+    try:
+        return run_app(app, "coord")
+    except (CommandError, WrongUsageError):
+        raise
+    except Exception as error:
+        from coord.client.transport.errors import CoordError  # not every command loads the client
+
+        if isinstance(error, CoordError):
+            raise explain(error) from error
+        raise
+
+
 def run() -> int:
     """Run the command in the arguments of this process, and return its exit code."""
     try:
-        return run_app(app, "coord")
+        return _run_explained()
     except CommandError as error:
         failure = error
-    except CoordError as error:
-        failure = explain(error)
     except (BackupError, RecoveryError) as error:
         failure = CommandError(str(error))
     except WrongUsageError as error:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from coord.client.transport.errors import CoordError, DefiniteError, NoLeaderError, UnavailableError
+from typing import TYPE_CHECKING
+
 from coord.terminal import entry
 from coord.terminal.systems import is_posix, needs_posix
+
+if TYPE_CHECKING:
+    from coord.client.transport.errors import CoordError
 
 OK = 0
 REFUSED = 1  # refused, failed or not found
@@ -29,6 +33,9 @@ def require_posix(command: str) -> None:
 
 def explain(error: CoordError) -> CommandError:
     """Return the line and the exit code for an error of the client."""
+    # Not at the top, because `coord --help` does not load the client.
+    from coord.client.transport.errors import DefiniteError, NoLeaderError, UnavailableError
+
     message = str(error) or type(error).__name__
     if error.reason and error.reason not in message:
         message = f"{message} ({error.reason})"

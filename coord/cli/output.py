@@ -10,11 +10,11 @@ import base64
 import datetime as dt
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from enum import StrEnum
 from typing import Any
 
 from rich.text import Text
 
+from coord.cli.common import Format
 from coord.cli.exits import USAGE, CommandError
 from coord.escapes import escape_text, json_text
 from coord.terminal.layout import Column, Lines, Printer
@@ -36,11 +36,6 @@ STYLES = {
     "paused": "yellow",
     "differs": "red",
 }
-
-
-class Format(StrEnum):
-    TABLE = "table"
-    JSON = "json"
 
 
 class Output:

@@ -12,7 +12,8 @@ gRPC reads the setting from the environment once, when it is imported.
 from __future__ import annotations
 
 import os
-from importlib import metadata
+from importlib.util import find_spec
+from pathlib import Path
 
 VARIABLE = "GRPC_EXPERIMENTS"
 # By version: gRPC complains of names that it does not know. From 1.86 on, servers have no choice.
@@ -26,12 +27,24 @@ def poll_in_place(version: str | None = None) -> bool:
     """Choose the older way, unless the user has chosen. Return whether it was chosen. Only commands
     may call this, before gRPC is imported: a library leaves the environment of its process alone.
     `version` is that of grpcio, for tests."""
-    version = version or metadata.version("grpcio")
+    version = version or _installed_version()
     choice = POLL_IN_PLACE.get(version.rpartition(".")[0])
     if VARIABLE in os.environ or choice is None:
         return False
     os.environ[VARIABLE] = choice
     return True
+
+
+def _installed_version() -> str:
+    """Return grpcio's version, if possible without the slow import of `importlib.metadata`."""
+    spec = find_spec("grpc")
+    if spec and spec.origin:
+        found = [*Path(spec.origin).parents[1].glob("grpcio-*.dist-info")]
+        if len(found) == 1:
+            return found[0].stem.removeprefix("grpcio-")
+    from importlib import metadata
+
+    return metadata.version("grpcio")
 
 
 def keep_quiet() -> None:

@@ -21,7 +21,7 @@ class PlainCommand(TyperCommand):
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the arguments and options, one below the other."""
-        _write_options(self, ctx, formatter)
+        write_options(self, ctx, formatter)
 
 
 class PlainGroup(TyperGroup):
@@ -29,7 +29,7 @@ class PlainGroup(TyperGroup):
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the options, then the commands."""
-        _write_options(self, ctx, formatter)
+        write_options(self, ctx, formatter)
         self.format_commands(ctx, formatter)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -56,7 +56,8 @@ def _usage(command: Any, ctx: Any) -> list[str]:
     return pieces
 
 
-def _write_options(command: Any, ctx: Any, formatter: Any) -> None:
+def write_options(command: Any, ctx: Any, formatter: Any) -> None:
+    """Write the sections for a command's arguments and options."""
     rows: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
     for param in command.get_params(ctx):
         record = param.get_help_record(ctx)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from importlib import metadata
 from typing import Any
 
 import typer
@@ -33,6 +32,8 @@ def version_of(program: str) -> Any:
 
     def show(wanted: bool) -> None:
         if wanted:
+            from importlib import metadata  # slow to import
+
             typer.echo(f"{program} {metadata.version('coord-store')}")
             raise typer.Exit
 

@@ -10,7 +10,7 @@ import typer
 from typer.models import ArgumentInfo, OptionInfo
 
 from coord.cli.app import whole_app
-from coord.cli.remote import (
+from coord.cli.common import (
     CredentialsOption,
     EndpointsOption,
     NamespaceOption,

@@ -10,8 +10,9 @@ from typing import Any
 import typer
 
 from coord.cli.cluster.doctor import doctor
+from coord.cli.common import Common
 from coord.cli.output import Format
-from coord.cli.remote import Common, Remote
+from coord.cli.remote import Remote
 
 
 async def findings_of(endpoints: str | None, **options: Any) -> list[str]:

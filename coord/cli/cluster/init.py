@@ -8,9 +8,10 @@ from typing import Annotated, Final
 import typer
 
 from coord.cli.auth import certificate
+from coord.cli.common import Common, OutputOption
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Format, Output
-from coord.cli.remote import Common, OutputOption, group, remote
+from coord.cli.remote import group, remote
 from coord.terminal.help import PlainCommand
 from coord.terminal.options import whole
 

@@ -8,7 +8,8 @@ import sys
 import pytest
 from typer.main import get_group
 
-from coord.cli.app import MODULES, whole_app
+from coord.cli.app import whole_app
+from coord.cli.catalog import MODULES
 from tests.support.cli import Cli
 
 
@@ -27,6 +28,18 @@ def test_a_command_loads_no_other() -> None:
         [sys.executable, "-c", program], capture_output=True, text=True, check=False
     )
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_help_leads_with_ten_commands_and_lists_each_command_once(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    _, _, *sections, options, _ = Cli(monkeypatch, capsys)("--help").out.split("\n\n")
+    names = [[line.split()[0] for line in one.splitlines()[1:]] for one in sections]
+    assert len(names[0]) == max(map(len, names)) == 10
+    assert {"new", "task", "web", "status"} < set(names[0])
+    assert sorted(name for section in names for name in section) == sorted(MODULES)
+    assert "--endpoints" in options
 
 
 def test_a_misspelt_command_is_suggested(
