@@ -7,7 +7,9 @@ project of an environment. The tests may run with pytest-asyncio or with anyio.
 from __future__ import annotations
 
 import random
+import sys
 from collections.abc import AsyncIterator, Callable, Generator
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import pytest
@@ -22,6 +24,7 @@ _MARKER: Final = (
     " test is given"
 )
 _SEED: Final = pytest.StashKey[int]()
+_uncaptured: Callable[[], AbstractContextManager[object]] = nullcontext
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -36,8 +39,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Make the marker known."""
+    """Register the marker, and let `crash_everywhere` show its progress in a terminal."""
+    global _uncaptured  # noqa: PLW0603
     config.addinivalue_line("markers", _MARKER)
+    capture = config.pluginmanager.getplugin("capturemanager")
+    if capture is not None and sys.stderr.isatty():
+        _uncaptured = capture.global_and_fixture_disabled
 
 
 def _async_fixture(function: _F) -> _F:

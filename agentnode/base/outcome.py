@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import concurrent.futures
-import traceback
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from typing import cast
 
 import coord.client
+from agentnode.base.mistakes import rate_limit_hint
 from agentnode.base.prerequisites import NOTHING, Prerequisites
 from agentnode.base.quota import is_cluster_full
+from agentnode.base.tracebacks import format_frames
 from agentnode.errors import (
     MAX_RETRY_MS,
     Overloaded,
@@ -25,17 +24,8 @@ from coord.records import dataclass
 
 # The store accepts 16 KiB, but people have to read the error.
 MAX_ERROR_BYTES = 8_192
-_TRACEBACK_FRAMES = 8
 _RELATED_ERRORS = 4  # causes, or other members of a group, that an error names
 _RELATED_ERROR_BYTES = 500
-# The number of frames that are searched for those: endless recursion has very many.
-_FRAMES_LOOKED_AT = 64
-# The frames of these are no code of the user. Calls of a context in a thread go through futures.
-_OWN_PACKAGES = (
-    Path(__file__).parents[1],
-    Path(coord.client.__file__).parents[1],
-    Path(concurrent.futures.__file__).parent,
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +133,8 @@ def _meaning(error: BaseException, permanent: tuple[type[BaseException], ...]) -
         case PermanentError():
             return Failed(describe(error), retryable=False)
         case _:
-            return Failed(describe(error), retryable=not isinstance(error, permanent))
+            text = "\n".join(filter(None, [describe(error), rate_limit_hint(error)]))
+            return Failed(bounded(text), retryable=not isinstance(error, permanent))
 
 
 def _group_meaning(
@@ -194,8 +185,11 @@ def _retry_later(error: RetryLater) -> Failed:
 def describe(error: BaseException) -> str:
     """Return the type, the message, the innermost frames of the user's code and the causes
     (`raise ... from`), as text of bounded size."""
+    frames = bounded(_frames(error), MAX_ERROR_BYTES // 2)
     head = f"{_type_name(error)}: {text_of(error)}"
-    lines = [f"{head}\n{_frames(error)}".rstrip()]
+    if frames:  # a long message, such as the body of a response, must not displace them
+        head = bounded(head, MAX_ERROR_BYTES - len(frames.encode()))
+    lines = [f"{head}\n{frames}".rstrip()]
     cause = error.__cause__
     while cause is not None and len(lines) <= _RELATED_ERRORS:
         lines.append(f"Caused by: {_summary(cause)}")
@@ -220,12 +214,7 @@ def text_of(error: BaseException) -> str:
 
 def _frames(error: BaseException) -> str:
     try:
-        frames = [
-            frame
-            for frame in traceback.extract_tb(error.__traceback__, limit=-_FRAMES_LOOKED_AT)
-            if not any(map(Path(frame.filename).is_relative_to, _OWN_PACKAGES))
-        ]
-        return "".join(traceback.format_list(frames[-_TRACEBACK_FRAMES:]))
+        return format_frames(error)
     except BaseException:
         return ""  # source lines come from loaders, which anybody may have written
 

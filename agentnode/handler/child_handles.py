@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Generic, ParamSpec, Protocol, TypeVar
 
 from agentnode.base.durations import Duration, to_ms
+from agentnode.base.mistakes import not_a_function
 from agentnode.base.outcome import describe
 from agentnode.handler.child_calls import ChildCall
 from agentnode.handler.child_kinds import ChildKind, ChildTask
@@ -88,6 +89,8 @@ class BlockingChildHandle(Generic[R]):
 def kind_of(function: Callee[..., R], args: Sequence[Any], kwargs: dict[str, Any]) -> ChildKind[R]:
     """Return the call of a function as a child. Raises TypeError if it cannot be one."""
     if not hasattr(function, "as_child"):
+        if asyncio.iscoroutine(function):
+            raise not_a_function("call", function)
         raise TypeError(
             f"{getattr(function, '__name__', function)!r} is neither a task nor a workflow:"
             " decorate it with @agent.task(), or run it in the handler with ctx.step"

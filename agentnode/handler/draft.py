@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Final
+from functools import wraps
+from typing import Any, Final, ParamSpec, TypeVar
 
+from agentnode.base.mistakes import NotInWorkflowError
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.spending import BUDGET
 from coord.client import Rate
 from coord.workflow.builder import WorkflowBuilder
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
 
 
 class Draft(WorkflowBuilder):
@@ -62,8 +67,28 @@ def current() -> Draft:
     """Return the draft to add nodes to. Raises RuntimeError outside of a workflow's function."""
     draft = _current.get()
     if draft is None:
-        raise RuntimeError(
+        raise NotInWorkflowError(
             "nodes can only be created in a workflow: do this in a function decorated with "
-            "@agent.workflow(), or pass the function to ctx.spawn in a task"
+            "@agent.workflow(), or pass the function to ctx.spawn in a task. To run another task "
+            "from a task, use `await ctx.call(f, ...)`"
         )
     return draft
+
+
+def workflow_only(instead: str) -> Callable[[Callable[_P, _R]], Callable[_P, _R]]:
+    """Make a node's constructor name its counterpart for tasks when it is called elsewhere. The
+    check comes first, because the caller may have passed the counterpart's arguments."""
+
+    def decorate(function: Callable[_P, _R]) -> Callable[_P, _R]:
+        @wraps(function)
+        def checked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
+            if not is_drawing():
+                raise NotInWorkflowError(
+                    f"{function.__name__}() creates a node, and nodes can only be created in a"
+                    f" workflow (@agent.workflow()). In a task, use `await {instead}`"
+                )
+            return function(*args, **kwargs)
+
+        return checked
+
+    return decorate

@@ -50,7 +50,8 @@ async def serve(
     of this one. With `parent_pid`, the worker also drains when that process is no longer its
     parent. If handlers ignore their cancellation, the function ends the process: nothing else can
     stop them, and their tasks have been given back. `on_start` receives the worker before it
-    runs. With `debug`, it keeps its tasks however long it is paused. It raises what `Worker.run` raises."""
+    runs. With `debug`, it keeps its tasks however long it is paused. It raises
+    what `Worker.run` raises."""
     # A lease ends with its session at the latest, so the session must not be the shorter one.
     session_ttl_ms = max(config.lease_ttl_ms, _SESSION_TTL_MS)
     async with Client(

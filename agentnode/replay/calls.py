@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 import pydantic
 import pydantic_core
 
+from agentnode.base.mistakes import not_a_function
 from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
 from agentnode.errors import PermanentError
@@ -101,6 +102,8 @@ def step_of(
     scope: str = "",
 ) -> Call:
     """Return the call of a step inside `scope`. Raises PermanentError if it cannot be recorded."""
+    if not callable(function):
+        raise not_a_function("step", function)
     if key is not None:
         name = identity = check_key(key)
     else:
@@ -133,9 +136,15 @@ def effect_of(
         rest = dict(kwargs)
         name = rest.pop("name", None) if act is None else act
         functions = [*args, rest.pop("act")] if "act" in rest else args
+        if key is not None and not functions:  # the function has returned None or a string
+            raise not_a_function("once", act, ", key=...")
         if not isinstance(name, str) or key is not None or rest or len(functions) != 1:
             raise TypeError("once takes (name, function) or (function, *arguments, key=...)")
+        if not callable(functions[0]):
+            raise not_a_function("once", functions[0], ", key=...")
         return Call(Kind.EFFECT, check_key(name), True, Any, functions[0])
+    if not callable(act):
+        raise not_a_function("once", act, ", key=...")
     if key is None:
         raise TypeError(
             "once needs a key that distinguishes this effect from the task's other effects"

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+import linecache
 import zlib
 from collections.abc import Callable
 from pathlib import Path
@@ -49,7 +50,9 @@ def source_mark(function: Callable[..., Any], version: str) -> str:
     """Return the mark for the file that defines a handler. Call this when the handler is declared,
     because a deploy may replace the file later. Bytecode would miss a module's constants."""
     try:
-        text = Path(inspect.getfile(inspect.unwrap(function))).read_text("latin-1")
+        path = inspect.getfile(inspect.unwrap(function))
+        is_cell = function.__module__ == "__main__" and not Path(path).exists()
+        text = "".join(linecache.getlines(path)) if is_cell else Path(path).read_text("latin-1")
     except (OSError, TypeError, ValueError):
         text = ""
     return digest(f"{version}\n{text}")

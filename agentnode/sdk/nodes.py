@@ -19,7 +19,7 @@ import pydantic
 
 from agentnode.base.durations import Duration, Share, to_ms, to_permille
 from agentnode.base.values import ValueType
-from agentnode.handler.draft import current
+from agentnode.handler.draft import current, workflow_only
 from agentnode.sdk.computed import split_computed
 from agentnode.sdk.maps import with_lists
 from agentnode.sdk.options import rates_of, spec_of
@@ -105,6 +105,7 @@ class Approval(Node[Any]):
         return self.facts["decided_by"]
 
 
+@workflow_only("ctx.approve(name, content)")
 def approve(
     name: str,
     *,
@@ -143,6 +144,7 @@ def approve(
     return _added(Approval(current().free_name(name), {"approve": options}, kind))
 
 
+@workflow_only("ctx.wait(signal)")
 def wait_for(
     *signals: str,
     all: bool = False,  # noqa: A002 - it is called so everywhere
@@ -161,6 +163,7 @@ def wait_for(
     return _added(Node(current().free_name(name), {"wait": options}))
 
 
+@workflow_only("ctx.sleep(duration)")
 def delay(duration_ms: Duration) -> Node[None]:
     """Add a timer node: `remind.node().after(delay(days(3)))`. The duration can come from the run's
     data, as in `delay(order.wait)`."""

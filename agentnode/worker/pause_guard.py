@@ -1,9 +1,9 @@
 """Keeps a process's session, locks and leases while it is stopped at a breakpoint.
 
 A thread watches for a debugger and for a blocked event loop. During such a pause, it sends renewals
-through a client of its own, and records those that the cluster has confirmed. A blocked loop without
-a debugger is tolerated only for as long as the lease keeper tolerates it, so a hung process still
-loses its tasks."""
+through a client of its own, and records those that the cluster has confirmed. A blocked loop
+without a debugger is tolerated only for as long as the lease keeper tolerates it, so a hung process
+still loses its tasks."""
 
 from __future__ import annotations
 

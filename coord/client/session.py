@@ -95,9 +95,20 @@ class Session:
         for event in tuple(self._watchers):
             if event.told:
                 event.set()  # somebody was told that it is in doubt before this came
-        self.alive_until_s = sent_at_s + self.ttl_ms / 1_000
-        left_s = self.alive_until_s - clock.now_s()
-        self._doubt_timer = asyncio.get_running_loop().call_later(left_s, self._doubt)
+        self.extend(sent_at_s)
+        self._await_doubt()
+
+    def extend(self, sent_at_s: float) -> None:
+        """Record a confirmed keep-alive. Unlike `alive`, any thread may call this."""
+        self.alive_until_s = max(self.alive_until_s, sent_at_s + self.ttl_ms / 1_000)
+
+    def _await_doubt(self, reached_s: float | None = None) -> None:
+        until_s = self.alive_until_s
+        if until_s == reached_s:
+            self._doubt()
+            return
+        loop = asyncio.get_running_loop()
+        self._doubt_timer = loop.call_later(until_s - clock.now_s(), self._await_doubt, until_s)
 
     def is_worth_renewing(self) -> bool:
         """Return whether half of the time between two renewals has passed."""

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import functools
+import logging
+import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -170,6 +173,23 @@ def _check_class(sent: object, got: object) -> None:
             f"is a {one.__name__}, but would arrive as a {other.__name__}: name {one.__name__} in"
             f" the annotation, or convert the value to a {other.__name__}"
         )
+    if one is not other and one.__module__ == other.__module__ == "__main__":
+        _check_redefinition(one, other)
+
+
+@functools.lru_cache(64)
+def _check_redefinition(sent: type, annotated: type) -> None:
+    """A notebook cell has redefined a class, but an annotation may still name the old one."""
+    if getattr(sys.modules["__main__"], sent.__name__, None) is not sent:
+        return
+    remedy = f"{sent.__name__} was redefined, so rerun the cells whose annotations name it"
+    if dropped := _field_names(sent) - _field_names(annotated):
+        raise FieldError(f"would lose its field {min(dropped)!r}: {remedy}")
+    logging.getLogger("coord").warning("a value arrives with an outdated class: %s", remedy)
+
+
+def _field_names(cls: type) -> set[str]:
+    return {*getattr(cls, "__dataclass_fields__", ()), *getattr(cls, "model_fields", ())}
 
 
 def origin(cls: type) -> type:

@@ -1,0 +1,39 @@
+"""Tracebacks that show the application's frames, however deep in a library the error was raised."""
+
+from __future__ import annotations
+
+import sys
+import traceback
+from types import FrameType
+from typing import Final
+
+_MAX_FRAMES: Final = 8
+_OWN_PACKAGES: Final = ("agentnode", "coord")
+# These only pass on an exception that was raised elsewhere.
+_CARRIERS: Final = ("asyncio", "concurrent", "contextlib", "threading")
+
+
+def format_frames(error: BaseException) -> str:
+    """Return the innermost frames of the application, followed by the library frame that raised
+    the error, if any."""
+    frames = [
+        (frame, line)
+        for frame, line in traceback.walk_tb(error.__traceback__)
+        if _package(frame) not in _OWN_PACKAGES + _CARRIERS
+    ]
+    if not frames:
+        return ""
+    home = _package(frames[0][0])  # the application may be installed like a library
+    shown = [one for one in frames[:-1] if _package(one[0]) == home or not _is_library(one[0])]
+    shown = [*shown, frames[-1]][-_MAX_FRAMES:]
+    return "".join(traceback.StackSummary.extract(iter(shown)).format())
+
+
+def _package(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
+
+
+def _is_library(frame: FrameType) -> bool:
+    path = frame.f_code.co_filename
+    is_installed = "/site-packages/" in path or "/dist-packages/" in path
+    return is_installed or _package(frame) in sys.stdlib_module_names
