@@ -11,7 +11,10 @@ import json
 import os
 import sys
 from asyncio.subprocess import Process
+from contextvars import ContextVar
 
+from coord.client.transport.endpoints import VARIABLE
+from coord.client.transport.stand_in import Target
 from coord.security.credentials import (
     NAMESPACE_VARIABLE,
     SECRET_VARIABLES,
@@ -21,6 +24,9 @@ from coord.security.credentials import (
 )
 
 _taken: dict[str, str] = {}
+
+helper_target: ContextVar[Target | None] = ContextVar("helper_target", default=None)
+"""The cluster of a worker inside an application, which must leave its own environment alone."""
 
 
 def keep(origin: Origin) -> None:
@@ -39,10 +45,20 @@ def put_back() -> None:
     os.environ.update(_taken)
 
 
-def hand_over(process: Process) -> None:
+def environment_for(target: Target | None) -> dict[str, str] | None:
+    """Return the environment for a process of such a worker, or None to inherit this one."""
+    if target is None:
+        return None
+    return {name: one for name, one in os.environ.items() if name not in SECRET_VARIABLES} | {
+        VARIABLE: ",".join(target.endpoints),
+        NAMESPACE_VARIABLE: target.origin.namespace,
+    }
+
+
+def hand_over(process: Process, target: Target | None = None) -> None:
     """Give the credentials to a process of this worker, whose standard input is a pipe."""
     assert process.stdin is not None
-    process.stdin.write(json.dumps(inherited().to_json()).encode())
+    process.stdin.write(json.dumps((target.origin if target else inherited()).to_json()).encode())
     process.stdin.close()
 
 

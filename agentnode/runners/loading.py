@@ -15,6 +15,7 @@ from agentnode.base.outcome import text_of
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
+from coord.terminal.applications import importing_application
 
 _FRAMES_LOOKED_AT = 64
 _USUAL_NAMES = ("agent", "registry")
@@ -26,10 +27,28 @@ def load_registry(reference: str) -> Registry:
 
     Modules in the working directory can be imported. Raises a LoadError that says what is wrong."""
     module_name, _, attribute = reference.partition(":")
-    module = _load_module(module_name)
+    with importing_application(module_name):
+        module = _load_module(module_name)
     registry = _named(module, attribute) if attribute else _only(module)
     registry.check()
     return registry
+
+
+def reference_to(registry: Registry) -> str:
+    """Return the reference with which another process loads the handlers that have `process=True`,
+    or "" if no module has their agent."""
+    homes = list(dict.fromkeys(one.function.__module__ for one in registry if one.process))
+    if not homes:
+        return ""
+    # Only the application's own entry point is sure to import several modules.
+    for name in [*homes, "__main__"] if len(homes) == 1 else ["__main__", *reversed(homes)]:
+        members = getattr(sys.modules.get(name), "__dict__", {})
+        spec, path = members.get("__spec__"), str(members.get("__file__"))
+        source = spec.name if spec is not None and spec.parent else path
+        for attribute, value in list(members.items()):
+            if path.endswith(".py") and _registry_of(value) is registry:
+                return f"{source}:{attribute}"
+    return ""
 
 
 def _load_module(name: str) -> ModuleType:

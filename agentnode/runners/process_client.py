@@ -58,6 +58,7 @@ class HandlerProcess:
         self._idle_s = 0.0
         self._silent_s = -float("inf")  # loading the handlers may take any time
         self._how_it_ended = ""
+        self._target = identity.helper_target.get()
         self._running = asyncio.create_task(
             self._run(reference, folder), context=contextvars.Context()
         )
@@ -101,6 +102,11 @@ class HandlerProcess:
         if self._attempts and all(one.is_stuck for one in self._attempts.values()):
             self._kill()
 
+    async def close(self) -> None:
+        """Kill an idle process, and wait until it has exited."""
+        self._kill()
+        await asyncio.wait([self._running], timeout=PULSE_S)
+
     def _kill(self) -> None:
         """Kill the process, and everything it has started that stayed in its group."""
         self.has_ended = True
@@ -143,11 +149,12 @@ class HandlerProcess:
                 pass_fds=(theirs.fileno(), their_feed.fileno()),
                 start_new_session=True,
                 cwd=folder,
+                env=identity.environment_for(self._target),
             )
         stack.callback(own_groups().remove, own_groups().add(Kind.HANDLERS, self._process.pid))
         self._group = self._process.pid
         stack.callback(self._kill)
-        identity.hand_over(self._process)
+        identity.hand_over(self._process, self._target)
         self._leases = LeaseFeed(feed)
         stack.callback(asyncio.create_task(_hang_up_at_exit(self._process, ours)).cancel)
         link = ours.dup()  # the transport closes it

@@ -5,10 +5,11 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from functools import partial
+from functools import cached_property, partial
 from os import PathLike
-from typing import Any, Concatenate, Literal, Unpack, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, Unpack, overload
 
+from agentnode.base.durations import Duration
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
 from agentnode.sdk.budgets import WorkflowBudget
@@ -25,6 +26,9 @@ from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_o
 from coord.client import Client, Credentials
 from coord.client.mailboxes.types import check_mailbox
 
+if TYPE_CHECKING:
+    from agentnode.hosting.host import Host
+
 Context = AsyncTaskContext
 
 
@@ -36,11 +40,10 @@ class Agent:
         @agent.task(queue="mail", retry=Retry(5))
         async def send(ctx: Context, address: str, text: str) -> str: ...
 
-        async with agent.connect("127.0.0.1:7400"):
-            handle = await send.submit("ada@example.org", text="Hello")
-            print(await handle.result())
+        if __name__ == "__main__":
+            print(agent.run(send, "ada@example.org", text="Hello"))
 
-    Start a worker for them with `agentnode run MODULE`. `queue` is the default queue for the
+    `agentnode run MODULE` starts a separate worker for them. `queue` is the default queue for the
     agent's tasks. With a `version`, each run stays on workers of the version that started it; see
     docs/guides/deploying.md.
 
@@ -58,6 +61,63 @@ class Agent:
         self.registry = Registry(version=version, on_change=on_change)
         self._queue = queue
         self._connections = Connections()
+
+    def run(
+        self,
+        function: TaskFunction[..., R] | WorkflowFunction[..., R],
+        /,
+        *args: Any,
+        id: str | None = None,  # noqa: A002 - as in `WorkflowFunction.start`
+        **kwargs: Any,
+    ) -> R:
+        """Run a task or workflow with a worker in this process, and return its result. It uses the
+        same cluster as `serve`, and cannot be called on a running event loop.
+
+        Repeating an interrupted call resumes its run. With an `id`, repeating a call also retries
+        a failed run, and returns the result of a completed one for 14 days.
+
+        Raises TaskFailedError or WorkflowFailedError if the run fails, FailedPreconditionError if
+        it is parked, and ValueError if `id` belongs to a different call.
+        """
+        result: R = self._host.run(function, args, kwargs, id)
+        return result
+
+    def serve(
+        self,
+        *,
+        slots: int | None = None,
+        queues: Sequence[str] = (),
+        labels: Mapping[str, str] | None = None,
+        resources: Mapping[str, int] | None = None,
+        drain_timeout_ms: Duration | None = None,
+        connect_timeout_ms: Duration | None = None,
+    ) -> AbstractAsyncContextManager[Client]:
+        """Run a worker on this event loop for the duration of a block: `async with agent.serve() as
+        client:`. Meanwhile, any code in the process can submit tasks.
+
+        It uses the cluster of a `connect` block, a test cluster, COORD_ENDPOINTS or credentials,
+        and otherwise the embedded store in `./.coord` or COORD_DIR. Raises ClusterUnreachableError
+        if a configured cluster is down.
+
+        The options are those of `agentnode run`. `slots` defaults to 100, or to 8 if all handlers
+        run in threads. Both timeouts default to 5 seconds.
+        """
+        return self._host.serve(
+            {
+                "slots": slots,
+                "queues": queues,
+                "labels": labels,
+                "resources": resources,
+                "drain_timeout_ms": drain_timeout_ms,
+                "connect_timeout_ms": connect_timeout_ms,
+            }
+        )
+
+    @cached_property
+    def _host(self) -> Host:
+        from agentnode.hosting.host import Host  # a program that only submits needs no worker
+
+        return Host(self.registry, self._connections, self._queue)
 
     def connect(
         self,

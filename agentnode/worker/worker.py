@@ -62,6 +62,7 @@ from coord.tracing.active import active_tracer
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
+_DECLARE_S = 3.0
 _UNTRACED = nullcontext()
 _T = TypeVar("_T")
 
@@ -131,6 +132,8 @@ class Worker:
         self._version = AppVersion(version, tuple(config.queues), tuple(types)) if version else None
         self._stop = asyncio.Event()
         self._stop_now = asyncio.Event()
+        self._has_connected = asyncio.Event()
+        self._declaring: list[asyncio.Task[None]] = []
         self._attempts: set[asyncio.Task[None]] = set()
         self._handlers: set[asyncio.Task[Outcome]] = set()
         self._unsettled: dict[tuple[str, int], HeldTask] = {}
@@ -183,6 +186,12 @@ class Worker:
         with running_as(self._version):
             await self._run()
 
+    async def _ready(self) -> None:
+        """Wait until the worker takes tasks and has made its declarations. It retries a refused
+        declaration indefinitely, so that part of the wait is limited."""
+        await self._has_connected.wait()
+        await asyncio.wait(self._declaring, timeout=_DECLARE_S)
+
     async def _once_offered(self, job: Callable[[Client, _T], Awaitable[None]], given: _T) -> None:
         """The offer tells the cluster which application a version belongs to."""
         if self._version is not None:
@@ -217,6 +226,7 @@ class Worker:
         subscribers = getattr(self._runner, "subscribers", ())
         subscribers = [one for one in subscribers if one.queue in self._config.queues]
         dispatching = asyncio.create_task(self._once_offered(serve_subscribers, subscribers))
+        self._declaring = [storing, declaring]
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)
@@ -298,6 +308,7 @@ class Worker:
 
     def _connected(self) -> None:
         self._trouble, self._is_connected = None, True
+        self._has_connected.set()
         self._outage.worked()
         self._types.connected()
 

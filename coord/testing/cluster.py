@@ -7,8 +7,9 @@ import contextvars
 import itertools
 import random
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, contextmanager
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import TracebackType
 from typing import Any, Final, cast
@@ -17,7 +18,7 @@ from agentnode.base.durations import Duration, Share, to_ms, to_permille
 from agentnode.config import DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
-from agentnode.sdk.connections import provided
+from agentnode.sdk.connections import provided, provided_workers
 from coord.channels import served_in_process
 from coord.client import Client, Credentials
 from coord.client.transport.stand_in import StandIn, standing_in
@@ -133,6 +134,15 @@ class LocalCluster:
             resources=dict(resources or {}),
             lease_ttl_ms=to_ms(lease_ttl_ms),
         )
+        return self._start_workers(registry, config, workers)
+
+    @asynccontextmanager
+    async def _hosted_worker(self, registry: Registry, config: WorkerConfig) -> AsyncIterator[None]:
+        async with self._start_workers(registry, replace(config, name=_WORKER), 1):
+            await self.settle()
+            yield
+
+    def _start_workers(self, registry: Registry, config: WorkerConfig, workers: int) -> Workers:
         fleet = Fleet(
             registry,
             config,
@@ -221,6 +231,7 @@ class LocalCluster:
             for_threads = cast(asyncio.AbstractEventLoop, ThreadLoop(loop, self._time))
             enter(standing_in(StandIn(_ADDRESS, self._token, for_threads, threading.get_ident())))
             enter(provided(lambda: self.client))
+            enter(provided_workers(self._hosted_worker))
             await self._client.open_session()
         except BaseException:
             await self._stack.aclose()

@@ -10,6 +10,7 @@ from typing import Any
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.workflows.files import definition_argument
+from coord.terminal.applications import importing_application
 
 
 def is_function(text: str) -> bool:
@@ -29,7 +30,8 @@ def any_definition(text: str) -> Any:
     if not name.isidentifier() or not (module.endswith(".py") or _is_module(module)):
         return definition_argument(text)
     try:
-        found: Any = getattr(_load(module), name, None)
+        with importing_application(module):
+            found: Any = getattr(_load(module), name, None)
         # With a default, getattr would hide the AttributeError of a misspelt field.
         is_workflow = "definition" in dir(found) and found.definition is not None
     except CommandError:

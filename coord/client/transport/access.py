@@ -17,7 +17,7 @@ from coord.channels import INSECURE, Pem, Security
 from coord.client.transport.endpoints import are_given, endpoints_of
 from coord.client.transport.errors import CoordError, no_trust
 from coord.client.transport.roots import Speaks, ask_roots, greet, roots_of
-from coord.client.transport.stand_in import StandIn, stand_in
+from coord.client.transport.stand_in import StandIn, served_cluster, stand_in
 from coord.client.transport.wording import HUNG_UP
 from coord.security.credentials import (
     Credentials,
@@ -61,6 +61,11 @@ class Access:
     def credentials(self) -> Credentials:
         """The credentials as they are now."""
         return self._source.current
+
+    @property
+    def origin(self) -> Origin:
+        """Where the credentials come from."""
+        return self._source.origin
 
     @property
     def is_nobody(self) -> bool:
@@ -187,13 +192,21 @@ def _encoded(text: str) -> str:
 
 
 def reach(
-    endpoints: str | Iterable[str] | None, given: Given | None, *, token: str, namespace: str
+    endpoints: str | Iterable[str] | None,
+    given: Given | None,
+    *,
+    token: str,
+    namespace: str,
+    served: bool = True,
 ) -> tuple[tuple[str, ...], Access]:
     """Return the nodes that a client talks to, and its access to them. If no endpoints are given,
-    the credentials may name them. Raises ValueError."""
+    the credentials may name them. `served=False` ignores `served_cluster`. Raises ValueError."""
     if endpoints is None and (cluster := stand_in()) is not None:
         credentials = _credentials_for(cluster, given, token)
         return reach(cluster.address, credentials, token="", namespace=namespace)
+    if endpoints is None and given is None and served and (target := served_cluster()):
+        endpoints, given = target
+        namespace = namespace or target.origin.namespace
     asked = endpoints_of(endpoints) if are_given(endpoints) else ()
     origin = origin_of(given, token=token, namespace=namespace, endpoints=asked)
     access = Access(CredentialsSource(origin))

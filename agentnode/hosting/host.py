@@ -1,0 +1,144 @@
+"""The entry points behind `Agent.run` and `Agent.serve`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import sys
+import traceback
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from typing import Any, Final, NamedTuple
+
+from agentnode.config import WorkerConfig
+from agentnode.handler.parenthood import in_handler
+from agentnode.handler.registry import Registry
+from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
+from agentnode.hosting.racing import unless_failed
+from agentnode.hosting.runs import Run, run_of
+from agentnode.hosting.worker import working
+from agentnode.sdk.connections import Connections, start_test_worker
+from coord.client import Client
+from coord.client.transport.stand_in import serving, stand_in
+from coord.terminal.applications import is_importing_application
+from coord.terminal.systems import is_posix, needs_posix
+
+_COROUTINE_SLOTS: Final = 100
+_THREAD_SLOTS: Final = 8
+_TIMEOUTS: Final = {"drain_timeout_ms": 5_000, "connect_timeout_ms": 5_000}
+
+
+class _Serving(NamedTuple):
+    client: Client
+    worker: asyncio.Future[None]  # done once the worker has stopped
+
+
+class Host:
+    """Runs the workers of one agent in this process. `queue` is the agent's default queue."""
+
+    def __init__(self, registry: Registry, connections: Connections, queue: str) -> None:
+        self._registry, self._connections, self._queue = registry, connections, queue
+        self._servers: list[_Serving] = []
+
+    @asynccontextmanager
+    async def serve(self, options: Mapping[str, Any]) -> AsyncIterator[Client]:
+        """See `Agent.serve`. `options` are fields of `WorkerConfig`, where None is the default."""
+        _refuse_during_import("serve")
+        async with self._serving(options, is_server=True) as server:
+            self._servers.append(server)
+            try:
+                yield server.client
+            finally:
+                self._servers.remove(server)
+
+    def run(
+        self, function: object, args: Sequence[Any], kwargs: Mapping[str, Any], run_id: str | None
+    ) -> Any:
+        """See `Agent.run`."""
+        _refuse_during_import("run")
+        _refuse_to_block()
+        run = run_of(self._connections, function, args, kwargs, run_id)
+        if self._servers:
+            server = self._servers[-1]
+            work, loop = _finish(run, server), server.worker.get_loop()
+        elif (test := stand_in()) and is_test_cluster(self._connections.connected()):
+            work, loop = self._run(run), test.loop
+        else:
+            # With a factory, the runner leaves the thread's current event loop alone.
+            with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+                return runner.run(self._run(run))
+        return asyncio.run_coroutine_threadsafe(work, loop).result()
+
+    async def _run(self, run: Run) -> Any:
+        queues = (*self._registry.queues, *run.queues)
+        async with self._serving({"queues": queues}, is_server=False) as server:
+            return await _finish(run, server)
+
+    @asynccontextmanager
+    async def _serving(
+        self, options: Mapping[str, Any], *, is_server: bool
+    ) -> AsyncIterator[_Serving]:
+        registry, connections = self._registry, self._connections
+        config, connected = self._config(options), connections.connected()
+        for handler in registry:
+            handler.check()
+        if is_test_cluster(connected):
+            async with start_test_worker(registry, config):
+                stopped = asyncio.get_running_loop().create_future()
+                try:
+                    yield _Serving(connections.current(), stopped)
+                finally:
+                    stopped.set_result(None)
+            return
+        if not is_posix():
+            raise RuntimeError(needs_posix("a worker"))
+        async with chosen_cluster(connected) as cluster:
+            endpoints, origin = cluster.target
+            with serving(cluster.target):
+                async with (
+                    Client(endpoints, credentials=origin, namespace=origin.namespace) as client,
+                    connections.served(client),
+                    working(registry, config, cluster, is_server=is_server) as worker,
+                ):
+                    yield _Serving(client, worker)
+
+    def _config(self, options: Mapping[str, Any]) -> WorkerConfig:
+        given = {name: value for name, value in options.items() if value is not None}
+        queues = given.pop("queues", ()) or self._registry.queues or [self._queue]
+        if isinstance(queues, str):
+            raise TypeError(f"queues must be a list of names, such as [{queues!r}]")
+        kinds = {one.is_async or one.process for one in self._registry}
+        given.setdefault("slots", _THREAD_SLOTS if kinds == {False} else _COROUTINE_SLOTS)
+        name = f"{socket.gethostname()}:{os.getpid()}"
+        return WorkerConfig(tuple(dict.fromkeys(queues)), name=name, **(_TIMEOUTS | given))
+
+
+async def _finish(run: Run, server: _Serving) -> Any:
+    async def guard() -> None:
+        await asyncio.shield(server.worker)
+        raise RuntimeError("the worker has stopped before the run finished: run it again to resume")
+
+    return await unless_failed(run.finish(server.client), guard())
+
+
+def _refuse_during_import(method: str) -> None:
+    is_spawning = any(
+        (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("__mp_main__", "<module>")
+        for frame, _ in traceback.walk_stack(sys._getframe())
+    )
+    if is_spawning or is_importing_application():
+        raise RuntimeError(
+            f"agent.{method}() was called while a worker or command was importing the file: put "
+            'the call under `if __name__ == "__main__":`'
+        )
+
+
+def _refuse_to_block() -> None:
+    if in_handler():
+        raise RuntimeError("agent.run() cannot be called inside a task: use ctx.call(f, ...)")
+    if asyncio._get_running_loop() is not None:
+        raise RuntimeError(
+            "agent.run() would block the running event loop: use `async with agent.serve():` and "
+            "submit the task inside it, or `await asyncio.to_thread(agent.run, f, ...)`"
+        )

@@ -1,0 +1,55 @@
+"""The log of a worker inside an application, which owns its output and its logging setup.
+
+Until it is configured, structlog prints every event to standard output. This module sends our own
+events to `logging` instead, which by default prints only warnings, to standard error."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import structlog
+from structlog.typing import EventDict
+
+from agentnode.base.logs import Unbreakable
+from coord.escapes import escape_text
+from coord.escapes.logs import ConsoleLines
+
+
+@contextmanager
+def logging_quietly() -> Iterator[None]:
+    """Redirect our events during the block, unless the application has configured structlog."""
+    processors = [] if structlog.is_configured() else structlog.get_config()["processors"]
+    processors.insert(0, _redirect)
+    try:
+        yield
+    finally:
+        with suppress(ValueError):
+            processors.remove(_redirect)
+
+
+def notify(text: str) -> None:
+    """Print a line for the person who waits for `Agent.run`."""
+    if sys.stderr is not None:
+        Unbreakable(sys.stderr).write(f"agentnode: {escape_text(text)}\n")
+
+
+def _redirect(logger: object, method: str, event: EventDict) -> EventDict:
+    if structlog.is_configured() or _calling_package() not in ("agentnode", "coord"):
+        return event
+    level = logging.getLevelNamesMapping().get(method.upper(), logging.ERROR)
+    log = logging.getLogger("agentnode")
+    if log.isEnabledFor(level):
+        event = structlog.processors.format_exc_info(logger, method, event)
+        log.log(level, "%s", ConsoleLines(colors=False)(logger, method, event))
+    raise structlog.DropEvent
+
+
+def _calling_package() -> str:
+    """The default logger discards its name, so only the stack shows whose event this is."""
+    frame = sys._getframe(2)
+    while frame.f_back and frame.f_globals.get("__name__", "").startswith("structlog."):
+        frame = frame.f_back
+    return str(frame.f_globals.get("__name__", "")).partition(".")[0]

@@ -1,0 +1,206 @@
+"""One call of `Agent.run`: starts its task or workflow, or finds it again, and gets the result."""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+import pydantic
+import pydantic_core
+
+from agentnode.hosting.quiet import notify
+from agentnode.hosting.racing import unless_failed
+from agentnode.hosting.retrying import Retrier
+from agentnode.hosting.unnamed import automatic_id
+from agentnode.hosting.watching import Ref, report_waits
+from agentnode.sdk.connections import Connections
+from agentnode.sdk.function import TaskFunction
+from agentnode.sdk.workflow import WorkflowFunction
+from coord.client import Client, CoordError, Task, TaskFailedError, WorkflowFailedError
+
+_RETENTION_MS: Final = 14 * 86_400_000  # no shorter than the default for failed runs
+# A completed task may lose its payload, so this label keeps a digest of the arguments.
+_ARGUMENTS_LABEL: Final = "run_arguments"
+_CONFLICT: Final = "IDEMPOTENCY_CONFLICT"
+
+
+class Run(ABC):
+    """A call whose arguments are valid. `queues` are needed in addition to the agent's."""
+
+    queues: tuple[str, ...] = ()
+
+    def __init__(self, name: str, digest: str, run_id: str | None) -> None:
+        self._name, self._digest, self._id = name, digest, run_id
+
+    async def finish(self, client: Client) -> Any:
+        """Start or resume the run, and return its result."""
+        if self._id is not None:
+            return await self._finish(client, self._id)
+        call = (type(self).__name__, *self.queues, self._name, self._digest)
+        async with automatic_id(client, call) as run_id:
+            return await self._finish(client, run_id)
+
+    async def _finish(self, client: Client, run_id: str) -> Any:
+        ref, existed = await self._start(client, run_id)
+        retrier = Retrier(client, ref)
+        if existed and await retrier.retry():
+            notify(f"retrying {self._name} ({ref}), which failed earlier")
+        elif existed and self._id is None:
+            notify(f"resuming {self._name} ({ref}), which was interrupted")
+        while True:
+            try:
+                return await unless_failed(self._result(ref.id), report_waits(client, ref))
+            except (TaskFailedError, WorkflowFailedError) as error:
+                if existed and error.state == "CANCELLED":
+                    error.add_note("A cancelled run stays cancelled. Use a new id to start over.")
+                if not await retrier.retry_remaining():
+                    raise
+
+    @abstractmethod
+    async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
+        """Return the run with this ID, and whether it already existed."""
+
+    @abstractmethod
+    async def _result(self, ref_id: str) -> Any: ...
+
+    def _conflict(self, ref: Ref) -> ValueError:
+        return ValueError(
+            f"id {self._id!r} belongs to {ref}, which has a different function or different "
+            f"arguments: use a new id for this call of {self._name}"
+        )
+
+
+class _TaskRun(Run):
+    def __init__(
+        self,
+        function: TaskFunction[..., Any],
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        run_id: str | None,
+    ) -> None:
+        spec = function.spec(*args, **kwargs)
+        if spec.idempotency_key and run_id not in (None, spec.idempotency_key):
+            raise TypeError("id is the task's idempotency key: pass only one of them")
+        digest = _digest(function._signature.given(args, kwargs), spec.payload)
+        super().__init__(function.name, digest, run_id or spec.idempotency_key or None)
+        self._function, self._spec, self.queues = function, spec, (spec.queue,)
+
+    async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
+        spec = dataclasses.replace(
+            self._spec,
+            idempotency_key=run_id,
+            retention_ms=max(self._spec.retention_ms, _RETENTION_MS),
+            labels={**self._spec.labels, _ARGUMENTS_LABEL: self._digest},
+        )
+        try:
+            (handle,) = await self._function._submit_all([spec])
+        except CoordError as error:
+            if error.reason != _CONFLICT:
+                raise
+            ref = Ref("task", error.metadata["task_id"])
+            if not self._is_same_call(await client.tasks.get(ref.id)):
+                raise self._conflict(ref) from None
+            return ref, True
+        return Ref("task", handle.task_id), handle.existed
+
+    def _is_same_call(self, task: Task) -> bool:
+        """An edit of the function's options or signature does not make it another call."""
+        if task.spec.type not in (self._name, *self._function._aliases):
+            return False
+        if task.spec.labels.get(_ARGUMENTS_LABEL) == self._digest:
+            return True
+        is_same = self._function._signature.has_same_arguments
+        return not task.payload_dropped and is_same(task.spec.payload, self._spec.payload)
+
+    async def _result(self, ref_id: str) -> Any:
+        return await self._function.handle(ref_id).result()
+
+
+class _WorkflowRun(Run):
+    def __init__(
+        self,
+        function: WorkflowFunction[..., Any],
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        run_id: str | None,
+    ) -> None:
+        payload = function._payload(args, kwargs)
+        digest = _digest(function._signature.given(args, kwargs), payload)
+        super().__init__(function.name, digest, run_id)
+        self._function, self._graph = function, function.definition.digest
+        self._begin = partial(function.start, *args, **kwargs)
+
+    async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
+        ref = Ref("workflow", run_id)
+        try:
+            handle = await self._begin(id=run_id, retention_ms=_RETENTION_MS)
+        except CoordError as error:
+            if error.reason != _CONFLICT:
+                raise
+            raise self._conflict(ref) from None
+        if handle.existed:
+            found = await client.workflows.get(run_id, without_nodes=True, omit_large=True)
+            if found.digest != self._graph:
+                notify(f"{ref} keeps the graph that it started with; a new id uses the edited one")
+        return ref, handle.existed
+
+    async def _result(self, ref_id: str) -> Any:
+        handle = self._function.handle(ref_id)
+        await handle.wait_for_handlers()  # they need this worker too
+        return await handle.result()
+
+
+def run_of(
+    connections: Connections,
+    function: object,
+    args: Sequence[Any],
+    kwargs: Mapping[str, Any],
+    run_id: str | None,
+) -> Run:
+    """Validate a call of the agent with these connections. Raises TypeError or ValueError."""
+    if not isinstance(function, TaskFunction | WorkflowFunction):
+        raise TypeError(
+            "agent.run(f, *args) takes a function decorated with @agent.task() or "
+            f"@agent.workflow(), not {function!r}"
+        )
+    if function._connections is not connections:
+        raise ValueError(f"{function.name} belongs to another agent: call that agent's run()")
+    if not isinstance(run_id, str | None):
+        raise TypeError(f"id must be a string, not {run_id!r}")
+    if run_id == "":
+        raise ValueError("id must not be empty: omit it to start a new run")
+    if run_id is not None and "id" in function._signature.names[len(args) :]:
+        raise TypeError(f"id= names the run: pass the `id` of {function.name} by position")
+    if isinstance(function, TaskFunction):
+        return _TaskRun(function, args, kwargs, run_id)
+    return _WorkflowRun(function, args, kwargs, run_id)
+
+
+def _digest(arguments: Mapping[str, Any], payload: bytes) -> str:
+    """The payload alone would not do, because the order of a set differs between processes."""
+    try:
+        data = _canonical(list(arguments.values())).encode()
+    except (TypeError, ValueError):
+        data = payload
+    return hashlib.sha256(data).hexdigest()[:24]
+
+
+def _canonical(value: object) -> str:
+    return json.dumps(value, sort_keys=True, default=_plain)
+
+
+def _plain(value: Any) -> object:
+    if isinstance(value, set | frozenset):
+        return sorted(map(_canonical, value))
+    if isinstance(value, pydantic.BaseModel):
+        return dict(value)
+    if dataclasses.is_dataclass(value):
+        return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+    if isinstance(value, Iterable) or hasattr(value, "get_secret_value"):
+        raise TypeError("only the payload has its content")
+    return pydantic_core.to_jsonable_python(value)

@@ -1,0 +1,58 @@
+"""IDs for calls of `Agent.run` that have none.
+
+Such a call starts a new run, unless an equal call was interrupted: the new worker would continue
+that run anyway, so the work would happen twice. Until its caller has the outcome, each run has a
+key that names the caller's session and process."""
+
+from __future__ import annotations
+
+import hashlib
+import uuid
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Final
+
+from agentnode.hosting.predecessors import has_exited, own_process
+from agentnode.hosting.quiet import notify
+from coord.client import Client, PermissionDeniedError, TaskFailedError, WorkflowFailedError
+
+_PREFIX: Final = "agentnode/runs/"
+
+
+@asynccontextmanager
+async def automatic_id(client: Client, call: Sequence[str]) -> AsyncIterator[str]:
+    """Yield the ID of an interrupted run of this call, or else a new one."""
+    prefix = f"{_PREFIX}{hashlib.sha256(ascii(call).encode()).hexdigest()[:24]}/"
+    run_id = f"run-{uuid.uuid4().hex[:16]}"
+    try:
+        key = await _claim(client, prefix, run_id)
+    except PermissionDeniedError:
+        notify(f"pass id= to make this run resumable, or allow this user to write {_PREFIX}*")
+        key = ""
+    if not key:
+        yield run_id
+        return
+    try:
+        yield key.removeprefix(prefix)
+    except (TaskFailedError, WorkflowFailedError, ValueError):  # or the result has another type
+        await client.kv.delete(key)
+        raise
+    await client.kv.delete(key)
+
+
+async def _claim(client: Client, prefix: str, new_id: str) -> str:
+    caller = f"{await client.open_session()} {own_process()}"
+    for one in await client.kv.get_prefix(prefix):
+        is_free = one.value != caller.encode() and await _has_left(client, one.value.decode())
+        if is_free and await client.kv.compare_and_set(one.key, one.mod_revision, caller):
+            return one.key.decode()
+    await client.kv.put(prefix + new_id, caller)
+    return prefix + new_id
+
+
+async def _has_left(client: Client, caller: str) -> bool:
+    session, _, process = caller.partition(" ")
+    if has_exited(process):
+        return True
+    found = await client.sessions.list(limit=1, after=int(session) - 1)
+    return not found or found[0].session_id != int(session)

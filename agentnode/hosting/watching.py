@@ -1,0 +1,107 @@
+"""Reports what a run is waiting for, so that `Agent.run` never hangs silently."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Hashable
+from contextlib import suppress
+from itertools import islice
+from typing import Final, Literal, NamedTuple, NoReturn
+
+from agentnode.hosting.quiet import notify
+from coord.client import Client, CoordError, FailedPreconditionError, NodeState, WorkflowState
+from coord.client.transport.stand_in import stand_in
+
+_MIN_PERIOD_S: Final = 0.5
+_MAX_PERIOD_S: Final = 5.0
+_MAX_EXAMINED: Final = 50
+_PROGRESSING: Final = frozenset(
+    {"RUNNING", "FINISHED", "NEXT", "BEHIND", "NO_FREE_SLOT", "BACKOFF", "GIVEN_BACK"}
+)
+
+
+class Ref(NamedTuple):
+    """A task or a workflow."""
+
+    kind: Literal["task", "workflow"]
+    id: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.id}"
+
+
+async def report_waits(client: Client, run: Ref) -> NoReturn:
+    """Print each wait of a run and its descendants once. Raises FailedPreconditionError if one of
+    them is parked, because this process cannot continue it."""
+    before, period_s = _Survey(client), _MIN_PERIOD_S
+    while True:
+        await asyncio.sleep(period_s)
+        period_s *= 1.1
+        if stand_in() is None:  # on virtual time, a run may sleep for months
+            period_s = min(period_s, _MAX_PERIOD_S)
+        now = _Survey(client)
+        await now.examine(run)
+        if now.parked:
+            raise now.parked
+        for key, text in now.waits.items():
+            if key not in before.waits:
+                notify(text)
+        before = now
+
+
+class _Survey:
+    """The waits of a run at one moment. Similar ones share a key."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self.waits: dict[Hashable, str] = {}
+        self.parked: CoordError | None = None
+
+    async def examine(self, run: Ref) -> None:
+        found = [run]
+        for one in islice(found, _MAX_EXAMINED):
+            with suppress(CoordError):  # the wait for the result reports an outage
+                found += await (self._task(one) if one.kind == "task" else self._workflow(one))
+
+    async def _task(self, ref: Ref) -> list[Ref]:
+        why = await self._client.tasks.explain(ref.id)
+        reasons = frozenset(why.reasons) - _PROGRESSING
+        children = [
+            Ref("workflow" if one.is_workflow else "task", one.id)
+            for one in why.relatives.children
+            if not one.finished
+        ]
+        if (
+            any(one.name in ("journal", "payload") for one in why.blocked_by)
+            and "PARKED" in reasons
+        ):
+            self.parked = FailedPreconditionError(
+                f"{ref} cannot continue with this code: {why.summary}\nTo start over instead, use "
+                f"a new id, or run `coord task cancel {ref.id}` if the call has none.",
+                "PARKED",
+                {"task_id": ref.id},
+            )
+        elif reasons and not why.state.finished:
+            approvals = await self._client.tasks.approvals(ref.id)
+            for one in approvals:
+                command = shlex.join(["coord", "task", "approve", ref.id, one.name])
+                self.waits[ref, one.request_id] = f"{ref} is waiting for approval: {command}"
+            if not approvals and not (children and "WAITING" in reasons):
+                self.waits.setdefault(reasons, f"{ref}: {why.summary}")
+        return children
+
+    async def _workflow(self, ref: Ref) -> list[Ref]:
+        found = await self._client.workflows.get(ref.id, omit_large=True)
+        nodes = [one for one in (*found.nodes, *found.handlers) if one.state is NodeState.OPEN]
+        parts = [Ref("workflow", one.workflow_id) for one in nodes if one.workflow_id]
+        parts += [Ref("task", one) for node in nodes for one in reversed(node.task_ids)]
+        for one in nodes:
+            if one.kind == "approve":
+                command = shlex.join(["coord", "workflow", "decide", ref.id, one.name, "--approve"])
+                self.waits[ref, one.name] = f"{ref} is waiting for approval: {command}"
+        waiting = tuple(one.name for one in nodes if one.kind == "wait" or one.asks)
+        if waiting or found.queued or found.state is WorkflowState.PAUSED:
+            why = await self._client.workflows.explain(ref.id)
+            self.waits[found.state, waiting] = f"{ref}: {why.summary}"
+        return parts

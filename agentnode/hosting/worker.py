@@ -1,0 +1,89 @@
+"""A worker and its client, for the duration of a block."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import replace
+from typing import Final
+
+import structlog
+
+from agentnode.base import identity
+from agentnode.base.ports import is_worth_repeating
+from agentnode.config import WorkerConfig
+from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
+from agentnode.handler.registry import Registry
+from agentnode.hosting.clusters import Cluster
+from agentnode.hosting.predecessors import PROCESS_LABEL, own_process, take_over
+from agentnode.hosting.quiet import logging_quietly
+from agentnode.hosting.racing import unless_failed
+from agentnode.hosting.runner import HostedRunner
+from agentnode.worker.worker import Worker
+from coord.client import Client, CoordError
+
+# The embedded store notices by itself when a process dies, so it can tolerate a blocked one.
+_EMBEDDED_TTL_MS: Final = 300_000
+
+
+@asynccontextmanager
+async def working(
+    registry: Registry, config: WorkerConfig, cluster: Cluster, *, is_server: bool
+) -> AsyncIterator[asyncio.Task[None]]:
+    """Start a worker, and yield its asyncio task once it is ready. At the end of the block, running
+    handlers get time to finish, unless the block was interrupted."""
+    if cluster.is_embedded:
+        config = replace(config, lease_ttl_ms=_EMBEDDED_TTL_MS)
+    client = Client(
+        cluster.target.endpoints,
+        credentials=cluster.target.origin,
+        namespace=cluster.target.origin.namespace,
+        name=config.name,
+        session_ttl_ms=config.lease_ttl_ms,
+        kind="worker",
+        labels={PROCESS_LABEL: own_process(), **config.labels},
+        queues=config.queues,
+        slots=config.slots,
+    )
+    with logging_quietly():
+        async with client, aclosing(HostedRunner(registry)) as runner:
+            await _connect(client, config)
+            if not cluster.is_embedded:
+                await take_over(client, config.queues, count_loss=is_server)
+            worker = Worker(client, runner, config)
+            running = asyncio.create_task(_run(worker, cluster))
+            try:
+                await unless_failed(worker._ready(), running)
+                if is_server:
+                    running.add_done_callback(_report_failure)
+                yield running
+            except (asyncio.CancelledError, KeyboardInterrupt):
+                worker.stop()  # the second call skips the drain
+                raise
+            finally:
+                worker.stop()
+                await running
+
+
+async def _run(worker: Worker, cluster: Cluster) -> None:
+    identity.helper_target.set(cluster.target)
+    await (worker.run() if cluster.lost is None else unless_failed(worker.run(), cluster.lost()))
+
+
+def _report_failure(running: asyncio.Task[None]) -> None:
+    if not running.cancelled() and (error := running.exception()):
+        structlog.get_logger("agentnode").error("the worker has stopped", error=str(error))
+
+
+async def _connect(client: Client, config: WorkerConfig) -> None:
+    try:
+        await client.open_session(timeout_ms=max(config.connect_timeout_ms, 1))
+    except CoordError as error:
+        if not is_worth_repeating(error):
+            raise WorkerRefusedError(f"the cluster rejected this worker: {error}") from None
+        raise ClusterUnreachableError(
+            f"the cluster at {','.join(client.endpoints)} is unavailable: {error.message}. Start "
+            "it, or correct COORD_ENDPOINTS, the credentials or agent.connect(). The embedded "
+            "store is used only if none of them is set"
+        ) from None
