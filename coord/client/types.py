@@ -193,6 +193,7 @@ class ClaimedTask(NamedTuple):
     )
     cluster_id: str = ""
     feeds_cache: bool = False  # its result, or that of a caller, may be cached
+    baggage: str = ""  # the request context of the submitter, as a W3C `baggage` header
 
 
 @dataclass(frozen=True, slots=True)

@@ -282,6 +282,7 @@ def claimed_task(
         task.max_lost_leases,
         cluster_id,
         task.feeds_cache,
+        task.baggage,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
+from coord.client.tasks.baggage import outgoing_baggage
 from coord.client.types import SubmittedTask
 from coord.client.workflow_types import StartedWorkflow
 from coord.pb import task_pb2 as pb
@@ -50,7 +51,7 @@ async def traced_send(
     """Call `send` in a span, if this process traces. `specs` is empty for a fork."""
     tracer = active_tracer()
     if tracer is None:
-        return await send(None)
+        return await send(_context_of(None))
     queue = _common({spec.queue for spec in specs})
     attributes = messaging("send", queue)
     if kind := _common({spec.type for spec in specs}):
@@ -70,7 +71,7 @@ async def traced_start(
     """Do the same as `traced_send` for a workflow. `name` is empty for a fork."""
     tracer = active_tracer()
     if tracer is None:
-        return await start(None)
+        return await start(_context_of(None))
     attributes = {"gen_ai.operation.name": "invoke_workflow"}
     if name:
         attributes["gen_ai.workflow.name"] = name
@@ -84,6 +85,9 @@ def _common(values: set[str]) -> str:
     return values.pop() if len(values) == 1 else ""
 
 
-def _context_of(span: Span) -> TraceContext | None:
-    traceparent, tracestate = span.headers
-    return TraceContext(traceparent=traceparent, tracestate=tracestate) if traceparent else None
+def _context_of(span: Span | None) -> TraceContext | None:
+    traceparent, tracestate = ("", "") if span is None else span.headers
+    baggage = outgoing_baggage.get()
+    if not traceparent and not baggage:
+        return None
+    return TraceContext(traceparent=traceparent, tracestate=tracestate, baggage=baggage)

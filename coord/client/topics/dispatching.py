@@ -8,6 +8,7 @@ from typing import Final
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.task_spec import TaskSpec
+from coord.client.tasks.baggage import BAGGAGE_HEADER
 from coord.client.tasks.convert import spec_message
 from coord.client.tasks.tasks import SUBMIT
 from coord.client.topics.types import Delivery
@@ -40,7 +41,12 @@ class Dispatcher:
             )
             for one, _ in pairs
         ]
-        traces = [TraceContext(traceparent=one.headers.get("traceparent")) for one, _ in pairs]
+        traces = [
+            TraceContext(
+                traceparent=one.headers.get("traceparent"), baggage=one.headers.get(BAGGAGE_HEADER)
+            )
+            for one, _ in pairs
+        ]
         reply = await self._core.write(
             SUBMIT,
             lambda header: SubmitRequest(header=header, tasks=tasks, acks=acks, traces=traces),

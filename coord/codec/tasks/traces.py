@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from coord.core.base.traces import trace_seed
+from coord.core.base.traces import BAGGAGE_MARK, trace_seed
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.workflows.state.tables import flow_tables
@@ -13,6 +13,7 @@ from coord.pb.common_pb2 import TraceContext
 from coord.pb.task_pb2 import ClaimedTask
 
 _MAX_HEADER: Final = 512
+_MAX_BAGGAGE: Final = 256
 _TRACEPARENT: Final = re.compile(
     r"(?!ff)([0-9a-f]{2})(-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2})(-.*)?"
 )
@@ -33,8 +34,10 @@ def stored_trace(traceparent: str, tracestate: str) -> str:
 
 def trace_in(m: TraceContext) -> str:
     """Return the stored form of a context; "" if it is absent or malformed."""
-    traceparent = m.traceparent
-    return stored_trace(traceparent, m.tracestate) if traceparent else ""
+    traceparent, baggage = m.traceparent, m.baggage
+    trace = stored_trace(traceparent, m.tracestate) if traceparent else ""
+    is_valid = 0 < len(baggage) <= _MAX_BAGGAGE and baggage.isascii() and baggage.isprintable()
+    return trace + BAGGAGE_MARK + baggage if is_valid else trace
 
 
 def show_trace(state: State, task: Task, claimed: ClaimedTask) -> None:
@@ -45,6 +48,8 @@ def show_trace(state: State, task: Task, claimed: ClaimedTask) -> None:
     if task.flow is not None:
         workflow = flow_tables(state).workflows[state.task_tables.flows.outermost(task)]
         trace, serial, created_ms = workflow.trace, workflow.serial, workflow.started_wall_ms
+    if BAGGAGE_MARK in trace:
+        trace, _, claimed.baggage = trace.partition(BAGGAGE_MARK)
     if trace:
         claimed.trace.traceparent, _, claimed.trace.tracestate = trace.partition(" ")
     else:

@@ -14,6 +14,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
+from coord.core.base.traces import merged_trace, only_baggage
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
 from coord.core.domain import CommandSpec, always
@@ -124,7 +125,8 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     if refused is not None:
         return refused
     token = source.token
-    origin = Origin(Kind.FORK, trace=command.trace)
+    baggage = only_baggage(source.trace)
+    origin = Origin(Kind.FORK, trace=merged_trace(ctx.level, command.trace, baggage))
     spec = _spec(ctx, source, command)
     if command.payload is not None:
         earlier = source.payload if has_payload(tables.tasks, source) else None

@@ -14,6 +14,7 @@ from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.base.traces import merged_trace
 from coord.core.scheduling.gangs import in_gang
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
@@ -97,7 +98,8 @@ def admit(
         if tables.scheduling.versions.exist:
             own = pinned_needs(tables, queue.name, spec.type, own, run, version)
             needs = needs and own  # a gang has one version
-        trace = (traces[len(submitted) % len(traces)] or inherited) if traces else inherited
+        stated_trace = traces[len(submitted) % len(traces)] if traces else ""
+        trace = merged_trace(ctx.level, stated_trace, inherited) if stated_trace else inherited
         serial = create_task(ctx, tables, queue, spec, own, digest, replaced, origin, trace)
         if origin is not None and origin.labels:
             note_inherited(tables, serial, stated[len(submitted)], origin)

@@ -15,6 +15,7 @@ from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.traces import merged_trace, only_baggage
 from coord.core.base.values import Ref, same_content, size_of
 from coord.core.blobs.attaching import pass_on
 from coord.core.domain import CommandSpec, always
@@ -439,7 +440,8 @@ def _start(ctx: Context, tables: FlowTables, source: Workflow, command: ForkWork
     )
     start.retention_ms = source.retention_ms
     start.retention_given = source.retention_given
-    start.parts, start.limits, start.trace = source.parts, source.limits, command.trace
+    start.parts, start.limits = source.parts, source.limits
+    start.trace = merged_trace(ctx.level, command.trace, only_baggage(source.trace))
     has_changes = command.input is not None or bool(command.definition)
     authors = {*requesters_of(source), *([start.by] if has_changes else [])}
     start.requesters = tuple(sorted(authors))

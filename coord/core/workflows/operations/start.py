@@ -18,6 +18,7 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.base.traces import merged_trace
 from coord.core.base.values import same_content
 from coord.core.blobs.attaching import INPUT, check_upload, take_upload, use_up
 from coord.core.domain import CommandSpec, always
@@ -162,7 +163,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     start.keys = keys._replace(fairness_key=keys.fairness_key or origin.tenant)
     start.attributes = with_inherited(ctx, tables, command.attributes, origin)
     start.version = version
-    start.trace = command.trace or origin.trace
+    start.trace = merged_trace(ctx.level, command.trace, origin.trace)
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     start.retention_given = command.retention_ms > 0 and ctx.level >= EXTENSIONS_LEVEL
     workflow = create_workflow(ctx, tables, stored, start)
