@@ -40,6 +40,7 @@ from agentnode.sdk.budgets import Budget, WorkflowBudget, micro
 from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.handles import Handle, as_completed, gather
 from agentnode.sdk.keys import key
+from agentnode.sdk.middleware.operation import Operation
 from agentnode.sdk.nodes import Node, approve, delay, wait_for
 from agentnode.sdk.options import Concurrency, FunctionOptions, Retry
 from agentnode.sdk.workflow import WorkflowFunction
@@ -72,6 +73,7 @@ __all__ = [
     "Message",
     "Node",
     "NotConnectedError",
+    "Operation",
     "Overloaded",
     "PermanentError",
     "Rate",

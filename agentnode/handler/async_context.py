@@ -43,6 +43,8 @@ class AsyncTaskContext(BaseContext):
     """The context of an async handler. When its attempt is cancelled, the handler is cancelled like
     any asyncio task."""
 
+    _new_call: Callable[..., DurableCall] = DurableCall  # middleware replaces it
+
     @cached_property
     def client(self) -> Client:
         """The worker's client. Its calls are not recorded, so outside a step they run again when
@@ -310,7 +312,7 @@ class AsyncTaskContext(BaseContext):
         key: str | None,
     ) -> Any:
         call = step_of(function, args, kwargs, key, origin.inside)
-        return await DurableCall(self._run, call, origin).step()
+        return await self._new_call(self._run, call, origin).step()
 
     async def _once(
         self,
@@ -322,4 +324,4 @@ class AsyncTaskContext(BaseContext):
         repeatable: bool,
     ) -> Any:
         call = effect_of(act, args, kwargs, key)
-        return await DurableCall(self._run, call, origin).once(repeatable)
+        return await self._new_call(self._run, call, origin).once(repeatable)

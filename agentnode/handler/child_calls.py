@@ -34,6 +34,7 @@ from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
 from coord.client import Client, CoordError, DeadlineError, NotFoundError, Parent, TaskFailedError
+from coord.client.tasks.baggage import with_baggage
 
 R = TypeVar("R")
 
@@ -228,10 +229,16 @@ class ChildCall(Generic[R]):
         return self._run.services.client()
 
     async def _submit(self, *, copy: bool = False) -> str:
+        if self._run.around_child is None:
+            return await self._request("", copy=copy)
+        return await self._run.around_child(self.kind.name, partial(self._request, copy=copy))
+
+    async def _request(self, baggage: str, *, copy: bool) -> str:
         parent = Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
         token = f"{self._token}-copy" if copy else self._token
         submit = partial(self.kind.submit, self._client, token, parent, copy=copy)
-        request = self._run.journal.start(when_room(self._run.held, submit))
+        sending = when_room(self._run.held, submit)
+        request = self._run.journal.start(with_baggage(baggage, sending) if baggage else sending)
         request.add_done_callback(lambda done: done.cancelled() or done.exception())
         self._submitting.append(request)
         return await asyncio.shield(request)

@@ -6,7 +6,9 @@ from contextvars import ContextVar
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 
-_current: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar("context", default=None)
+current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
+    "context", default=None
+)
 
 
 def current_context() -> AsyncTaskContext | TaskContext | None:
@@ -15,9 +17,9 @@ def current_context() -> AsyncTaskContext | TaskContext | None:
     Asyncio tasks and `asyncio.to_thread` inherit it, and keep it after the attempt has ended, so
     that `ctx.fence` rejects their late writes. Other threads need `contextvars.copy_context`.
     """
-    return _current.get()
+    return current_handler.get()
 
 
 def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     """Call this in the asyncio task or the thread of the handler."""
-    _current.set(context)
+    current_handler.set(context)

@@ -59,12 +59,14 @@ from coord.client.mailboxes.types import (
     request_failure,
     request_id_in,
 )
+from coord.client.tasks.baggage import BAGGAGE_HEADER
 
 T = TypeVar("T")
 
 REQUEST_TIMEOUT_MS: Final = 30_000
 _MESSAGES_LEVEL: Final = 8
 _DEAD_LETTERS_LEVEL: Final = 9
+_MAX_HEADERS: Final = 32
 _MAX_ERROR_CHARS: Final = 250
 
 
@@ -222,6 +224,9 @@ class Messages:
             call = command_of(name, [given, digest], key, self._origin)
         sender = {SENDER: self._own} if self._own else {}
         headers = {**message_headers(self._run.held), **sender, **given.pop("headers", {})}
+        baggage = self._run.held.claim.baggage
+        if baggage and "topic" in given and len(headers) < _MAX_HEADERS:
+            headers.setdefault(BAGGAGE_HEADER, baggage)
 
         async def send(call: JournalCall) -> JournalEntry:
             calls = MessageCalls(self._run.services.client())

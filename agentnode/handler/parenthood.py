@@ -56,14 +56,14 @@ class _Attempt:
         )
 
 
-_current: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
+current_parent: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
 
 
 @contextmanager
 def as_parent(held: HeldTask, services: ContextServices) -> Iterator[None]:
     """Run a handler in the block. Call this in the asyncio task or the thread of that handler."""
     attempt = _Attempt(held, services)
-    _current.set(attempt)
+    current_parent.set(attempt)
     try:
         yield
     except BaseException as error:
@@ -75,7 +75,7 @@ def as_parent(held: HeldTask, services: ContextServices) -> Iterator[None]:
 
 
 def _running() -> _Attempt | None:
-    attempt = _current.get()
+    attempt = current_parent.get()
     return None if attempt is None or attempt.ended else attempt
 
 

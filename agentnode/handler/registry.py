@@ -95,6 +95,7 @@ class Handler:
     source: str = ""  # identifies its source code, if a change to that may park its runs
     declaration: Callable[[], Declaration] | None = None  # returns its options and schemas
     state_keys: StateKeys | None = None
+    middleware: tuple[Callable[..., Any], ...] = ()
 
     @property
     def parameters(self) -> int:
@@ -198,6 +199,7 @@ class Registry:
             raise TypeError(f"version must be a string such as '2', not {version!r}")
         self.version = version or ""
         self.schedules: dict[str, PutSchedule] = {}  # by name; see `Agent.schedule`
+        self._middleware: tuple[Callable[..., Any], ...] = ()  # see `Agent`
         self._workflows: set[str] = set()  # the names of the agent's workflow functions
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases

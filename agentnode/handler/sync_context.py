@@ -43,6 +43,8 @@ class TaskContext(BaseContext):
     """The context of a synchronous handler, which runs in a thread. Use it from that thread or from
     threads that it starts."""
 
+    _new_call: Callable[..., BlockingCall] = BlockingCall  # middleware replaces it
+
     @cached_property
     def client(self) -> BlockingClient:
         """The worker's blocking client. Its calls are not recorded, so outside a step they run
@@ -107,7 +109,7 @@ class TaskContext(BaseContext):
         self._check_process()
         origin = self._run.origin(function)
         call = step_of(function, args, kwargs, key, origin.inside)
-        value: _T = BlockingCall(self._run, call, origin, self._on_loop).step()
+        value: _T = self._new_call(self._run, call, origin, self._on_loop).step()
         return value
 
     @overload
@@ -144,7 +146,7 @@ class TaskContext(BaseContext):
         """
         self._check_process()
         call = effect_of(act, args, kwargs, key)
-        return BlockingCall(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
+        return self._new_call(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
 
     @overload
     def wait(self, signal: str, *, returns: type[_T], **options: Unpack[WaitOptions]) -> _T: ...

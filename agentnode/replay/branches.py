@@ -93,7 +93,7 @@ class Branches:
         if not isinstance(factory, _Factory):
             loop.set_task_factory(_Factory(factory))
         self._root_task, self.root.work = asyncio.current_task(), work
-        _current.set(self)
+        current_branches.set(self)
 
     def watch_thread(self) -> None:
         """Make the current thread the root."""
@@ -240,7 +240,7 @@ class Branches:
         self.on_activity()
 
 
-_current: ContextVar[Branches | None] = ContextVar("branches", default=None)
+current_branches: ContextVar[Branches | None] = ContextVar("branches", default=None)
 
 
 class _Factory:
@@ -258,7 +258,7 @@ class _Factory:
         else:
             task = self._inner(loop, work, **options)
         context = options.get("context")
-        branches = _current.get() if context is None else context.get(_current)
+        branches = current_branches.get() if context is None else context.get(current_branches)
         if branches is not None:
             branches.spawned(task, work)
         return task

@@ -27,7 +27,6 @@ from agentnode.base.outcome import (
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation, exposed
 from agentnode.errors import (
-    PermanentError,
     ReplayError,
     StepFailedError,
     StepRunningError,
@@ -105,13 +104,15 @@ class Run:
         self._raised: dict[int, _Raised] = {}
         self._unwind: Callable[[], object] = lambda: None
         self._suspended_for: str | None = None
-        self._broken: ReplayError | None = None
+        self._broken: BaseException | None = None
+        self._fatal: BaseException | None = None  # it fails the attempt even if it was caught
         self._escaped: BaseException | None = None
-        self.has_ended = False
+        self.has_ended = self._is_concluded = False
         self._warned: set[str] = set()
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
+        self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
         # ---- for the detection of changed code
         self.source = self._new_source = source if held.claim.feature_level >= WAITS_LEVEL else ""
         self.guard: Guard | None = None
@@ -202,31 +203,43 @@ class Run:
     def _left_behind(self) -> BaseException:
         return TaskCancelledError() if self.in_threads else asyncio.CancelledError()
 
+    @property
+    def error(self) -> BaseException | None:
+        """The exception behind a failure that `conclude` has returned."""
+        return self._escaped if self._fatal is None else self._fatal
+
+    async def conclude(self, outcome: Outcome) -> Outcome:
+        """Close the run, and return its outcome. A ReplayError counts even if it was caught."""
+        if self.held_back is not None:
+            await self.held_back.wait()
+        self.close()
+        self._is_concluded = True
+        has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
+        if self.guard is not None and (why := await self.guard.finish(has_result)):
+            give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
+            return Unhandled(bounded(why), changed=True)
+        if self._suspended_for is not None:
+            # The worker drops a result with a warning, because it no longer has the lease.
+            return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
+        self._fatal = self._lost_type() if self._fatal is None else self._fatal
+        if self._fatal is None and self.thread_calls and isinstance(outcome, Done):
+            self._fatal = self.thread_calls.forgotten(None)
+        if self._fatal is None:
+            return outcome
+        give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
+        return from_exception(self._fatal, ())
+
     async def finish(self, outcome: Outcome) -> Outcome:
-        """End the run, and return its outcome. A ReplayError counts even if the handler has caught
-        it."""
+        """Conclude the run if necessary, store what remains, and return its outcome."""
         try:
-            if self.held_back is not None:
-                await self.held_back.wait()
-            self.close()
-            has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
-            if self.guard is not None and (why := await self.guard.finish(has_result)):
-                give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
-                return Unhandled(bounded(why), changed=True)
-            if self._suspended_for is not None:
-                # The worker drops a result with a warning, because it no longer has the lease.
-                return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
-            broken: PermanentError | None = self._broken or self._lost_type()
-            if broken is None and self.thread_calls and isinstance(outcome, Done):
-                broken = self.thread_calls.forgotten(None)
-            if broken is not None:
-                give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
-                outcome = from_exception(broken, ())
+            outcome = outcome if self._is_concluded else await self.conclude(outcome)
+            if self.is_suspended or (self.guard is not None and self.guard.change is not None):
+                return outcome
             if self.reads is not None:
                 outcome = await self.reads.confirm(outcome)
             if self.output is not None:
                 outcome = await self.output.finish(outcome)
-            if broken is not None:
+            if self._fatal is not None:
                 return outcome
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
@@ -501,9 +514,10 @@ class Run:
             )
         )
 
-    def break_with(self, error: ReplayError) -> NoReturn:
+    def break_with(self, error: BaseException, reported: BaseException | None = None) -> NoReturn:
         """Raise an error that ends the attempt, even if the handler catches it."""
-        self._broken = self._broken or error
+        if self._broken is None:
+            self._broken, self._fatal = error, error if reported is None else reported
         raise error
 
     async def park(self, origin: Origin) -> None:

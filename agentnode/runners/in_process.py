@@ -46,6 +46,8 @@ from agentnode.replay.branches import HANDLER_THREAD
 from agentnode.replay.run import Run
 from agentnode.runners.fingerprint import fingerprint_of
 from agentnode.runners.leftovers import warn_of_leftovers
+from agentnode.sdk.middleware.attempts import AroundAttempt
+from agentnode.sdk.middleware.chain import blocking
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
 
@@ -175,10 +177,14 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     held.on_cancel(own_task.cancel)
     run = Run(held, services, handler.source)
     outcome: Outcome
+    around = None
     try:
         context = AsyncTaskContext(held, services, run)
         await run.load(durable_output=handler.durable_output)
         set_current_context(context)
+        if handler.middleware:
+            around = AroundAttempt(handler.middleware, handler.name, context)
+            await around.enter()
         given = await _input(handler, run)
         with as_parent(held, services):
             work = handler.call(given, context)
@@ -190,7 +196,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
         outcome = Stopped() if is_stopped else _outcome_of(error, handler, held)
     finally:
         _end_a_fork(process)
-    return await _finish(run, outcome)
+    return await _finish(run, outcome if around is None else await around.exit(outcome))
 
 
 async def _finish(run: Run, outcome: Outcome) -> Outcome:
@@ -228,15 +234,22 @@ async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServ
         return from_exception(error, handler.permanent)
 
     def attempt() -> Outcome:
+        outcome: Outcome
+        around, process = None, os.getpid()
         try:
             run.watch_thread()
             context = TaskContext(held, services, run)
             set_current_context(context)
+            if handler.middleware:
+                around = AroundAttempt(handler.middleware, handler.name, context)
+                blocking(around.enter())
             with as_parent(held, services):
-                return _done(handler, context, handler.call(given, context))
+                outcome = _done(handler, context, handler.call(given, context))
         except BaseException as error:
             run.escaped(error)
-            return _outcome_of(error, handler, held)
+            outcome = _outcome_of(error, handler, held)
+        _end_a_fork(process)
+        return outcome if around is None else blocking(around.exit(outcome))
 
     name = f"{HANDLER_THREAD}{held.claim.task_id}"
     return await _finish(run, await _in_thread(attempt, name=name))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import functools
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
 from agentnode.base.durations import Share
@@ -18,6 +18,8 @@ from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.handles import Handle, task_result
 from agentnode.sdk.large_arguments import submit_in_batches
+from agentnode.sdk.middleware.operation import Middleware
+from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
@@ -58,6 +60,7 @@ class TaskFunction(Generic[P, R]):
         options: Mapping[str, Any],
         aliases: tuple[str, ...] = (),
         version: str = "",
+        middleware: Sequence[Middleware] = (),
     ) -> None:
         functools.update_wrapper(cast("Callable[..., Any]", self), function)
         self.function = function
@@ -67,6 +70,7 @@ class TaskFunction(Generic[P, R]):
         self._options = options
         self._aliases = aliases
         self._version = version
+        self._middleware = middleware
 
     def __repr__(self) -> str:
         return f"<task {self.name!r}>"
@@ -244,7 +248,10 @@ class TaskFunction(Generic[P, R]):
         except NotFoundError:  # nothing was submitted yet
             return 0
 
-    async def _submit_all(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
+    def _submit_all(self, specs: Sequence[TaskSpec]) -> Awaitable[list[Handle[R]]]:
+        return around_submit(self._middleware, self.name, lambda: self._send(specs))
+
+    async def _send(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()
         async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
             if max([len(spec.payload) for spec in specs], default=0) <= MAX_INLINE_BYTES:

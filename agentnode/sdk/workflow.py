@@ -22,6 +22,7 @@ from agentnode.sdk.fields import TypedInput
 from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.keys import Key
 from agentnode.sdk.maps import with_lists
+from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
@@ -145,6 +146,18 @@ class WorkflowFunction(Generic[P, R]):
         fails). Raises TypeError if the arguments do not match the function's signature.
         """
         payload, bundle = self._payload(args, kwargs), self.definition
+        start = functools.partial(self._start, bundle, payload, id, attributes, retention_ms)
+        middleware = () if self._registry is None else self._registry._middleware
+        return await around_submit(middleware, self.name, start)
+
+    async def _start(
+        self,
+        bundle: Bundle,
+        payload: bytes,
+        id: str,  # noqa: A002
+        attributes: Mapping[str, str | int | bool] | None,
+        retention_ms: Duration,
+    ) -> WorkflowHandle[R]:
         client = await self._connections.client()
         async with (
             limits_defined(client, self._drawn[0].prerequisites),

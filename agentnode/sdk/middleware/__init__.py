@@ -1,0 +1,1 @@
+"""Middleware: generators that run around submits, attempts, steps and effects."""
