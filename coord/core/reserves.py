@@ -78,6 +78,7 @@ def pools_of(limits: Limits) -> dict[str, Pool]:
         "queues": Pool("queues", limits.max_queues),
         "schedules": Pool("schedules", limits.max_schedules),
         "subscriptions": Pool("subscriptions", limits.max_subscriptions),
+        "tasks": Pool("tasks", limits.max_tasks, has_shares=True),
         "tokens": Pool("tokens", limits.max_tokens),
         "topics": Pool("topics", limits.max_topics),
         "versions": Pool("versions", MAX_ALL_VERSIONS),
@@ -104,6 +105,10 @@ class Reserve:
         self._full_at = pool.bound * 9 // 10 if pool.has_shares else pool.bound
         self.held = self._count_held()
 
+    def start(self) -> None:
+        """Start observing the table."""
+        self._table.observers += (self,)
+
     def admits(self, amount: int) -> bool:
         """Return whether the caller's share covers a further amount."""
         user, bound = self._user(), self._pool.bound
@@ -117,8 +122,7 @@ class Reserve:
             return
         size: int = record.size if self._pool.in_bytes else 0
         if self._used() + size > self._full_at:
-            self._ledger.insert(self._key(key), (user, size or 1))
-            self.held[user] += size or 1
+            self._charge(key, user, size or 1)
 
     def removed(self, key: Any) -> None:
         """Return a record's amount to the share of its user."""
@@ -132,8 +136,15 @@ class Reserve:
         """Check the invariants. Raises InvariantViolation."""
         invariant(self.held == self._count_held(), "shares of a reserve", self._name)
         if self.held:
-            existing = {self._key(key) for key in self._table}
+            existing = {self._key(key) for table in self._tables() for key in table}
             invariant(existing.issuperset(self._entries()), "reserved records exist", self._name)
+
+    def _tables(self) -> list[Table[Any, Any]]:
+        return [self._table]
+
+    def _charge(self, key: Any, user: str, amount: int) -> None:
+        self._ledger.insert(self._key(key), (user, amount))
+        self.held[user] += amount
 
     def _user(self) -> str:
         ctx = self._state.ctx
@@ -158,6 +169,48 @@ class Reserve:
         return held
 
 
+class TaskReserve(Reserve):
+    """The reserve of tasks and their tombstones. These tables are the busiest, so it observes them
+    only from its first use. Workflow nodes can exceed the bound, so only the ledger counts."""
+
+    _purged: tuple[int, str] = (0, "")  # the last charged task that was removed, and its user
+
+    def start(self) -> None:
+        if self.held:
+            self._observe()
+
+    def admits(self, amount: int) -> bool:
+        if not super().admits(amount):
+            return False
+        self._observe()
+        self._state.ctx.reserve_user = self._user()
+        return True
+
+    def inserted(self, key: Any, record: Any) -> None:
+        if key not in self._table:  # a tombstone, which directly follows the removal of its task
+            if key == self._purged[0]:
+                self._charge(key, self._purged[1], 1)
+        elif (user := self._user()) and user == self._state.ctx.reserve_user:
+            self._charge(key, user, 1)
+
+    def removed(self, key: Any) -> None:
+        entry = self._ledger.get(self._key(key)) if self.held else None
+        if entry is not None:
+            self._purged = (key, entry[0])
+            super().removed(key)
+
+    def _observe(self) -> None:
+        for table in self._tables():
+            if self not in table.observers:
+                table.observers += (self,)
+
+    def _tables(self) -> list[Table[Any, Any]]:
+        return [self._table, self._state.tombstones]
+
+    def _used(self) -> int:
+        return self._pool.bound + self.held.total()
+
+
 def _encode(key: _Key, entry: _Entry) -> Row:
     return (*key, *entry)
 
@@ -175,9 +228,9 @@ def _observe(state: State, ledger: Table[_Key, _Entry]) -> None:
         return
     tables = {table.name: table for table in state.tables()}
     for name, pool in pools_of(state.limits).items():
-        table = tables[pool.table]
-        reserve = state.ctx.reserves[name] = Reserve(state, ledger, name, pool, table)
-        table.observers += (reserve,)
+        kind = TaskReserve if name == "tasks" else Reserve
+        reserve = state.ctx.reserves[name] = kind(state, ledger, name, pool, tables[pool.table])
+        reserve.start()
 
 
 def _check(state: State) -> None:

@@ -237,9 +237,10 @@ class RpcServer:
             self.state_machine, settings.history_directory, self.clock.wall_ms, self._spare_bytes
         )
         self.backend = self._make_backend()
-        self._driver.schedules.check_quota = lambda command: self.backend.quota.check(
-            self._state(), self.leadership.members.values(), command
+        self._driver.schedules.check_quota = lambda command, user: self.backend.quota.check(
+            self._state(), self.leadership.members.values(), command, user=user
         )
+        self.state_machine.on_applied(lambda _: self.backend.quota.on_applied(self._state()))
         self._services = [make(self.backend) for make in services]
         self._methods = method_table(self.backend, self._services)
         self._dispatcher.add(self._methods.values())

@@ -7,7 +7,10 @@ two, before it proposes a command: what is in the log is applied, whatever its s
 At a limit the alarm is raised, and new work is refused until a tenth of the limit is free again.
 Work that is already under way continues in a reserve above the limit. Commands that end work or
 free space are never refused. The alarm waits for the eviction of extended runs
-(`coord.runtime.evictor`), as long as the reserve lasts."""
+(`coord.runtime.evictor`), as long as the reserve lasts.
+
+During an alarm, a cluster with several users still admits each user's share of further data, so
+that the user who filled it does not stop the others."""
 
 from __future__ import annotations
 
@@ -18,11 +21,13 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from coord.core.auth.state import auth_tables
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Command
 from coord.core.cluster.state import disk_quota_bytes, quota_bytes
 from coord.core.domains import REGISTRY, state_size
+from coord.core.growth import Growth
 from coord.core.state import State
 from coord.core.tasks.extensions import DISK, MEMORY
 from coord.replication.port import Member
@@ -34,6 +39,7 @@ _SHARE_OF_MEMORY: Final = 3
 _DISK_LIMIT_PERCENT: Final = 75
 _DISK_CEILING_PERCENT: Final = 90
 _DISK_CLAIMS_PERCENT: Final = 95
+_DISK_SHARES_PERCENT: Final = 97
 _MEASURE_EVERY_S: Final = 0.05
 # No request makes the state grow by more than this, and at most _MAX_UNSEEN requests are accepted
 # between two checks of the size.
@@ -105,6 +111,7 @@ class StateQuota:
         self._nodes_here = 1  # of these members
         self._unseen_left = 0  # requests that cannot reach a limit, whatever they contain
         self._set_bytes = (0, 0)  # the cluster's own limits at the last check
+        self._growth: Growth | None = None  # since the alarm was raised
 
     def usage(self, state: State, members: Collection[Member]) -> tuple[Usage, Usage]:
         """Return the use of memory and of disk, and raise or clear their alarms."""
@@ -118,7 +125,15 @@ class StateQuota:
             0 if self._alarms else min(max(0, spare) // _LARGEST_STEP_BYTES, _MAX_UNSEEN)
         )
         self._set_bytes = _settings(state)
+        if self._alarms or self._growth is not None:
+            self._track_growth(state, memory)
         return memory, disk
+
+    def on_applied(self, state: State) -> None:
+        """Keep the users' shares up to date during an alarm."""
+        if self._growth is not None:
+            self._growth.update()
+            self.usage(state, self._members)
 
     def check(
         self,
@@ -128,6 +143,7 @@ class StateQuota:
         namespace: str = DEFAULT_NAMESPACE,
         *,
         memory_only: bool = False,
+        user: str = "",
     ) -> Rejected | None:
         """Return the refusal of a command for which there is no room, or None. With `memory_only`,
         the command stores no values on disk."""
@@ -146,16 +162,19 @@ class StateQuota:
             return None
         if spec.continues is not None and spec.continues(state, namespace, command):
             full = [one for one in full if one.exhausted]
-        return _exceeded(full[0]) if full else None
+        full = [one for one in full if not self._has_share(user, one)]
+        return _exceeded(full[0], user if self._growth else "") if full else None
 
-    def holds_claims(self, state: State) -> bool:
+    def holds_claims(self, state: State, user: str = "") -> bool:
         """Return whether no task may start because the disk is about to be full. Results are never
         refused, so a backlog could otherwise fill it, and then no delete could be logged."""
         used = state.ctx.refs.size
         if not used or self._free_disk_bytes is None:
             return False
         usable = used + self._free_disk_bytes() // self._nodes_here
-        return used * 100 >= usable * _DISK_CLAIMS_PERCENT
+        if used * 100 < usable * _DISK_CLAIMS_PERCENT:
+            return False
+        return not self._has_share(user, self.usage(state, self._members)[1])
 
     def spare_disk_bytes(self, state: State, reusable_bytes: int) -> int:
         """Return the space that derived data may still take, or if negative must give up, so that
@@ -164,6 +183,38 @@ class StateQuota:
             return _UNLIMITED
         free = self._free_disk_bytes() // self._nodes_here + reusable_bytes
         return free - state.ctx.refs.size // 2 - MIN_RESERVE_BYTES
+
+    def _track_growth(self, state: State, memory: Usage) -> None:
+        auth = auth_tables(state)
+        is_needed = bool(self._alarms) and auth.guarded and len(auth.users) > 1
+        if self._growth is not None and not (is_needed and self._growth.state is state):
+            self._growth.close()
+            self._growth = None
+        if is_needed:
+            self._growth = self._growth or Growth(state, 0)
+            self._growth.max_memory_bytes = memory.limit_bytes // 10
+
+    def _has_share(self, user: str, usage: Usage) -> bool:
+        """Return whether a user may add to a full resource. The users divide a tenth of the limit,
+        and each may hold a quarter of what is free there. Running work can take a user beyond the
+        largest share, a fifth, but that excess does not reduce the shares of others."""
+        growth, pool = self._growth, usage.limit_bytes // 10
+        if growth is None or not user or usage.used_bytes >= self._end_of_shares(usage):
+            return False
+        if growth.memory[user] >= growth.max_memory_bytes:  # new records would not be charged
+            return False
+        held = growth.memory if usage.resource is Resource.MEMORY else growth.disk
+        return 4 * held[user] < pool - sum([min(one, pool // 5) for one in held.values()])
+
+    def _end_of_shares(self, usage: Usage) -> int:
+        """Return the usage at which the machine itself is in danger."""
+        if usage.resource is Resource.MEMORY:
+            half = self._memory_bytes // 2 // self._nodes_here
+            return max(half, usage.ceiling_bytes + usage.limit_bytes // 10)
+        if self._free_disk_bytes is None:
+            return _UNLIMITED
+        usable = usage.used_bytes + self._free_disk_bytes() // self._nodes_here
+        return usable * _DISK_SHARES_PERCENT // 100
 
     def _memory(self, state: State) -> Usage:
         given = quota_bytes(state.settings)
@@ -232,12 +283,13 @@ def _host(member: Member) -> str:
     return (member.peer_address or member.client_address).rpartition(":")[0]
 
 
-def _exceeded(usage: Usage) -> Rejected:
+def _exceeded(usage: Usage, user: str) -> Rejected:
     used, limit = usage.used_bytes, usage.limit_bytes
+    share = f" and user {user!a} has no share of the reserve left" if user else ""
     return Rejected(
         Reason.QUOTA_EXCEEDED,
-        f"the cluster's state uses {used:,} of {limit:,} bytes of {usage.resource}, so new data "
-        f"is rejected: {remedy(usage)}",
+        f"the cluster's state uses {used:,} of {limit:,} bytes of {usage.resource}{share}, so "
+        f"new data is rejected: {remedy(usage)}",
         (
             ("limit", str(limit)),
             ("resource", usage.resource.value),

@@ -32,6 +32,8 @@ from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import OpenSession
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.declared.records import TaskType
@@ -77,6 +79,7 @@ CASES: dict[str, tuple[dict[str, int], Callable[[str], Any]]] = {
     "queues": ({"max_queues": 50}, lambda name: SubmitTasks([TaskSpec(name, b"")])),
     "schedules": ({"max_schedules": 50}, lambda name: PutSchedule(name, HOURLY, TASK)),
     "subscriptions": ({"max_subscriptions": 50}, OpenMailbox),
+    "tasks": ({"max_tasks": 50}, lambda name: SubmitTasks([TaskSpec(name, b"")])),
     "tokens": ({"max_tokens": 50}, lambda name: CreateToken(hash_of(name))),
     "topics": ({"max_topics": 50}, OpenMailbox),
     "versions": ({}, pin),
@@ -95,7 +98,7 @@ class World:
 
     def do(self, who: str, command: Any, namespace: str = "") -> Any:
         request = Request(command, principal=Principal("user", who), namespace=namespace)
-        if isinstance(command, AcquireLock | JoinLock | DeclareTaskTypes):  # each in a new session
+        if isinstance(command, AcquireLock | JoinLock | DeclareTaskTypes | ClaimTasks):
             opened = self.do(who, OpenSession(60_000, b"%d" % self.machine.revision))
             request = Request(
                 command, RequestId(opened.session_id, 0, 0), principal=request.principal
@@ -165,6 +168,21 @@ def test_a_transaction_can_use_the_reserve() -> None:
     world.flood("bob", "keys")
     put = KvTxn([], [KvPut(b"new", b"")], [])
     assert [isinstance(world.do(who, put), Rejected) for who in ("bob", "ann")] == [True, False]
+
+
+def test_a_task_stays_charged_until_its_tombstone_expires() -> None:
+    world = World(max_tasks=50)
+    assert not world.machine.state.tasks.observers
+    world.flood("bob", "tasks")
+    world.do("ann", SubmitTasks([TaskSpec("q", b"", idempotency_key="k")]))
+    world.do("ann", ClaimTasks(("q",), 1, 9_000, "w"))
+    *_, task = world.machine.state.tasks.values()
+    world.do("ann", CompleteTasks([CompleteItem(task.task_id, task.token, b"")]))
+    for minutes, tombstones in ((11, 1), (61, 0)):
+        world.restart()
+        world.machine.apply(Batch(minutes * 60_000, 1, []))
+        assert len(world.machine.state.tombstones) == tombstones
+        assert world.flood("ann", "tasks") == 1 - tombstones
 
 
 def test_level_8_has_no_reserve() -> None:

@@ -80,6 +80,7 @@ class Context:
         "now_ms",
         "on_hold",
         "refs",
+        "reserve_user",
         "reserves",
         "restoring",
         "retentions",
@@ -118,6 +119,7 @@ class Context:
         self.session_timers = self.timers
         # ---- of the batch being applied
         self.events: list[Event] = []
+        self.reserve_user = ""  # the last user who was admitted to the reserve of tasks
         # For watchers: see `coord.core.kv.changes.KeyChange`.
         self.key_changes: list[tuple[int, bytes, Any, Any]] = []
         # The expiry budget left in this batch; at 0, something overdue may remain.
@@ -165,6 +167,7 @@ class Context:
             self.refs.min_bytes = self.limits.min_referenced_bytes
         self._announced.clear()
         self.caller = None
+        self.reserve_user = ""
 
     def emit(self, kind: Enum, subject: str | Name, token: int = 0) -> None:
         """Emit an event at the current revision."""

@@ -70,6 +70,14 @@ class Observer(Protocol):
     def removed(self, key: Any) -> None: ...
 
 
+class ChangeListener(Protocol):
+    """Is notified before a record changes or is removed, and when one is added."""
+
+    def keep(self, key: Any, record: Any) -> None: ...
+
+    def keep_absence(self, key: Any) -> None: ...
+
+
 class Table(Generic[K, V]):
     """Records by key. Keys must have a total order that is the same on every node: integers, text,
     bytes, or tuples of these.
@@ -113,7 +121,7 @@ class Table(Generic[K, V]):
         self._rows: ShardedDict[K, V] = ShardedDict()
         self.get = self._rows.get  # bound once: it is called several times for each request
         self._keys: SortedKeys[K] = SortedKeys()
-        self._views: tuple[View[K, V], ...] = ()
+        self._views: tuple[ChangeListener, ...] = ()
         self.size = 0  # the same as `len`, for checks that run for every log entry
 
     def tables(self) -> list[Table[Any, Any]]:
@@ -222,8 +230,16 @@ class Table(Generic[K, V]):
         """Open a view of the table as it is now, in constant time. Views do not affect each
         other."""
         view = View(self, budget or ViewBudget())
-        self._views += (view,)
+        self.listen(view)
         return view
+
+    def listen(self, listener: ChangeListener) -> None:
+        """Report every change to a listener."""
+        self._views += (listener,)
+
+    def unlisten(self, listener: ChangeListener) -> None:
+        """Undo `listen`. Idempotent."""
+        self._views = tuple([one for one in self._views if one is not listener])
 
     def load(
         self,
@@ -304,8 +320,7 @@ class View(Generic[K, V]):
         """Close the view. It is safe to call this twice."""
         self._done = True
         self._saved.clear()
-        table = self._table
-        table._views = tuple(view for view in table._views if view is not self)
+        self._table.unlisten(self)
 
     def _is_ahead(self, key: K) -> bool:
         if self._done:

@@ -176,7 +176,12 @@ class Backend:
             self.authorize(call, command)
             members, is_etcd = self.leadership.members.values(), kind in ETCD_KINDS
             refused = self.quota.check(
-                self.state, members, command, call.namespace, memory_only=is_etcd
+                self.state,
+                members,
+                command,
+                call.namespace,
+                memory_only=is_etcd,
+                user=call.caller.user,
             )
             if refused is not None:
                 raise etcd_refusal(refused) if is_etcd else refusal(refused)

@@ -38,13 +38,13 @@ _AFTER_REFUSAL_S: Final = 0.2
 _MAX_SLEEP_S: Final = 600.0
 
 
-def _accept(command: FireSchedule) -> Rejected | None:
+def _accept(command: FireSchedule, user: str) -> Rejected | None:
     return None
 
 
 class ScheduleFirer:
     """Call `look` after every applied entry; it is cheap while nothing is due. A server sets
-    `check_quota`, which returns why the cluster has no room for a command."""
+    `check_quota`, which returns why the cluster has no room for a user's command."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class ScheduleFirer:
         proposer: Proposer[Any],
         timers: Timers,
     ) -> None:
-        self.check_quota: Callable[[FireSchedule], Rejected | None] = _accept
+        self.check_quota: Callable[[FireSchedule, str], Rejected | None] = _accept
         self._state_machine = state_machine
         self._clock = clock
         self._proposer = proposer
@@ -114,7 +114,10 @@ class ScheduleFirer:
 
     def _propose(self, name: Name, command: FireSchedule) -> None:
         self._under_way.add(name)
-        if (full := self.check_quota(command)) is not None:
+        schedule = self._tables().schedules[name]
+        backfill = schedule.backfill if command.backfill else None
+        author = schedule.author if backfill is None else backfill.author
+        if (full := self.check_quota(command, author.user if author else "")) is not None:
             command.problem = text_of(full)
         request = FireScheduleRequest(**{field: getattr(command, field) for field in _FIELDS})
         raw = request.SerializeToString()

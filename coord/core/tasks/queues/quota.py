@@ -169,7 +169,7 @@ def _check_queue_room(
     if may_be_beyond(total + tasks, limit):
         total -= tables.extensions.pool(TASK_COUNT).tasks
         own = 0 if queue is None else _counted(tables, queue).tasks + queue.stones
-        if beyond_share(own + tasks, total + tasks, limit):
+        if beyond_share(own + tasks, total + tasks, limit) and not ctx.has_reserve("tasks", tasks):
             return share_exceeded("queue", own, "tasks", limit)
         tables.extensions.press(TASK_COUNT)
     if queue is None:

@@ -64,7 +64,8 @@ class Claiming:
         backend, loop = self._backend, asyncio.get_running_loop()
         asked = call.parse(pb.ClaimRequest)
         until = backend.wait_until(call, asked.wait_ms)
-        while backend.quota.holds_claims(backend.state) and not backend.is_repeat(request_id):
+        quota, user = backend.quota, call.caller.user
+        while quota.holds_claims(backend.state, user) and not backend.is_repeat(request_id):
             if loop.time() >= until or not backend.leadership.is_leader:
                 return backend.respond(call, KIND, command, Claimed(()))
             await asyncio.sleep(min(_FULL_DISK_S, until - loop.time()))
