@@ -17,6 +17,7 @@ from agentnode.sdk.connections import Connections
 from agentnode.sdk.declaring import declaration_of
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R, TaskFunction
 from agentnode.sdk.mailbox_keys import state_keys, with_name_parts
+from agentnode.sdk.middleware.operation import Middleware, checked_middleware
 from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
 from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
@@ -49,6 +50,9 @@ class Agent:
 
     A run is parked if new code changes a step that the outside world may have acted on. With
     `on_change="rerun"`, such a step runs again instead.
+
+    `middleware` lists generator functions that run around submits, attempts, steps and effects,
+    outermost first; see docs/guides/middleware.md.
     """
 
     def __init__(
@@ -57,8 +61,10 @@ class Agent:
         queue: str = "default",
         version: str | None = "",
         on_change: Literal["park", "rerun"] = "park",
+        middleware: Iterable[Middleware] = (),
     ) -> None:
         self.registry = Registry(version=version, on_change=on_change)
+        self.registry._middleware = checked_middleware(middleware)
         self._queue = queue
         self._connections = Connections()
 
@@ -376,10 +382,12 @@ class Agent:
             durable_output=durable_output,
             is_limited_by_name="rate" in found or isinstance(options.get("concurrency"), int),
             declaration=partial(declaration_of, signature, found),
+            middleware=self.registry._middleware,
         )
         self.registry.add(handler)
         kind = CoroutineTask if awaited else PlainTask
-        return kind(function, signature, self._connections, found, aliases, self.registry.version)
+        version, middleware = self.registry.version, handler.middleware
+        return kind(function, signature, self._connections, found, aliases, version, middleware)
 
 
 class WorkflowDeclaration:
