@@ -73,6 +73,7 @@ nav:
       - Inspecting runs:
           - guides/waiting-tasks.md
           - guides/history.md
+          - guides/middleware.md
           - guides/tracing.md
           - guides/bulk.md
       - Clients:
