@@ -33,17 +33,20 @@ class Sandboxed:
         self._backend = backend
         self._thread = ThreadPoolExecutor(1, "coord-schemas")
         self._waiting = Shares(2 * _MAX_WAITING)
-        self._has_upload = False
+        self._uploaders: set[str] = set()
+        self._upload_turn = asyncio.Lock()
 
     async def run_on_upload(self, call: Call, pointer: Any, check: Callable[[list[bytes]], T]) -> T:
-        """Pass the pieces of an upload to `check`. Only one is in memory at a time."""
-        if self._has_upload:
+        """Pass the pieces of an upload to `check`. Only one is in memory at a time, and users take
+        turns: each has one place in the line."""
+        if call.owner in self._uploaders or len(self._uploaders) >= _MAX_WAITING:
             raise errors.busy(_RETRY_AFTER_MS, "another large input is being validated")
-        self._has_upload = True
+        self._uploaders.add(call.owner)
         try:
-            return await self.run(call, partial(check, await self._read_upload(call, pointer)))
+            async with self._upload_turn:
+                return await self.run(call, partial(check, await self._read_upload(call, pointer)))
         finally:
-            self._has_upload = False
+            self._uploaders.remove(call.owner)
 
     async def _read_upload(self, call: Call, pointer: bytes) -> list[bytes]:
         backend, pieces = self._backend, list[bytes]()

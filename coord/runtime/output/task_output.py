@@ -110,9 +110,9 @@ class TaskOutput(Part):
 
     # ---- writing
 
-    def add(self, task_id: str, token: int, chunks: Iterable[Chunk]) -> None:
+    def add(self, task_id: str, token: int, chunks: Iterable[Chunk], user: str = "") -> None:
         """Add chunks to the output of an attempt that holds its task."""
-        self.kept.add(task_id, token, chunks)
+        self.kept.add(task_id, token, chunks, user)
         self._tell(task_id)
 
     # ---- reading

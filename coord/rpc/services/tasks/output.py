@@ -83,7 +83,7 @@ class OutputService:
                 (chunk.number, wire.field(_CHUNKS, chunk.SerializeToString()))
                 for chunk in item.chunks
             ]
-            self._backend.output.add(item.task_id, item.fencing_token, chunks)
+            self._backend.output.add(item.task_id, item.fencing_token, chunks, call.caller.user)
         return refused
 
 
