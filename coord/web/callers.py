@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
-from contextlib import AbstractAsyncContextManager, closing
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
 from typing import Any, Final, TypeVar
 
 from starlette.requests import Request
@@ -26,6 +26,14 @@ T = TypeVar("T")
 def client_for(request: Request) -> AbstractAsyncContextManager[Client]:
     """Lend the client with a request's token and namespace."""
     return web_of(request).clients.use(*reader_of(request))
+
+
+@asynccontextmanager
+async def login_client(request: Request, user: str) -> AsyncIterator[Client]:
+    """Lend a client for one password login. Raises BusyError after too many failed ones."""
+    web = web_of(request)
+    async with web.logins.attempt(request.client, user), web.clients.for_login() as client:
+        yield client
 
 
 def reader_of(request: Request) -> Reader:

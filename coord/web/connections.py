@@ -10,6 +10,7 @@ from http import HTTPStatus
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from coord.client.transport.errors import CoordError
+from coord.web.addresses import Capacity, address_of
 from coord.web.errors import busy, error_response, invalid
 from coord.web.guard import too_slow
 from coord.web.settings import WebSettings
@@ -19,12 +20,14 @@ class Connection(H11Protocol):
     """One connection. `limited_by` makes the class that uvicorn instantiates."""
 
     settings: WebSettings
+    capacity: Capacity
     _reading: asyncio.TimerHandle | None = None
     _writing: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        if len(self.connections) > self.settings.max_connections:
+        self.capacity.add(address := address_of(self.client), 1)
+        if self.capacity.is_exceeded_by(address):
             self._refuse(busy("too many connections are open"))
         else:
             self._await_headers()
@@ -47,6 +50,7 @@ class Connection(H11Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._reading, self._writing = _cancelled(self._reading), _cancelled(self._writing)
+        self.capacity.add(address_of(self.client), -1)
         super().connection_lost(exc)
 
     def send_400_response(self, msg: str) -> None:
@@ -87,7 +91,8 @@ class Connection(H11Protocol):
 
 def limited_by(settings: WebSettings) -> type[Connection]:
     """Return the class of connections with these limits."""
-    return type("Connection", (Connection,), {"settings": settings})
+    capacity = Capacity(settings.max_connections)
+    return type("Connection", (Connection,), {"settings": settings, "capacity": capacity})
 
 
 def _cancelled(timer: asyncio.TimerHandle | None) -> asyncio.TimerHandle | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from starlette.requests import Request
 
+from coord.web.addresses import LoginLimits
 from coord.web.clients import ClientPool
 from coord.web.events import Streams
 from coord.web.settings import WebSettings
@@ -19,6 +20,8 @@ class Web:
             settings.max_streams, settings.max_clients, self.clients.user_of
         )
         self.large_value_bytes = 0  # in responses that have not been sent yet
+        self.large_value_users: set[str] = set()  # each has one response beyond that limit
+        self.logins = LoginLimits()
 
 
 def web_of(request: Request) -> Web:

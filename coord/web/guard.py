@@ -15,6 +15,7 @@ from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from coord.client.transport.errors import CoordError, InvalidArgumentError, PermissionDeniedError
+from coord.web.addresses import Capacity, address_of
 from coord.web.errors import HttpError, busy, error_response
 from coord.web.settings import WebSettings
 
@@ -30,7 +31,7 @@ class Guard:
     def __init__(self, app: ASGIApp, settings: WebSettings) -> None:
         self._app = app
         self._settings = settings
-        self._buffered = 0
+        self._buffered = Capacity(_BODIES_AT_ONCE * settings.max_body_bytes)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -45,20 +46,23 @@ class Guard:
             await send(message)
 
         body, headers = bytearray(), Headers(scope=scope)
+        address = address_of(scope.get("client"))
         try:
             try:
                 check_host(headers, self._settings)
                 check_origin(headers, scope["method"], self._settings)
-                if not await self._read(body, headers, receive):
+                if not await self._read(body, headers, receive, address):
                     return
             except CoordError as error:
                 await error_response(error)(scope, receive, send_safely)
                 return
             await self._app(self._rooted(scope), _replay(bytes(body), receive), send_safely)
         finally:
-            self._buffered -= len(body)
+            self._buffered.add(address, -len(body))
 
-    async def _read(self, body: bytearray, headers: Headers, receive: Receive) -> bool:
+    async def _read(
+        self, body: bytearray, headers: Headers, receive: Receive, address: str
+    ) -> bool:
         """Read the request's body into `body`. Return False if the client has disconnected."""
         limit, loop = self._settings.max_body_bytes, asyncio.get_running_loop()
         announced = headers.get("content-length", "")
@@ -74,10 +78,10 @@ class Guard:
             if message["type"] == "http.disconnect":
                 return False
             body += (chunk := message.get("body", b""))
-            self._buffered += len(chunk)
+            self._buffered.add(address, len(chunk))
             if len(body) > limit:
                 raise _too_large(len(body), limit)
-            if len(body) > _SMALL_BYTES and self._buffered > _BODIES_AT_ONCE * limit:
+            if len(body) > _SMALL_BYTES and self._buffered.is_exceeded_by(address):
                 raise busy("too many large requests are in progress")
             if not message.get("more_body"):
                 return True

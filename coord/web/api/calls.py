@@ -27,7 +27,7 @@ from coord.web.api.json_reader import read_message
 from coord.web.api.json_writer import write_message
 from coord.web.api.large_values import Downloads, uploaded
 from coord.web.api.methods import ApiMethod
-from coord.web.callers import check_writable, client_for, while_connected
+from coord.web.callers import check_writable, client_for, login_client, while_connected
 from coord.web.context import web_of
 from coord.web.errors import invalid
 
@@ -61,8 +61,12 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
     _fill_trace(message, request)
     token = _draw_token(message)
     web = web_of(request)
+    if isinstance(message, auth_pb2.LoginRequest):
+        lease = login_client(request, message.user)
+    else:
+        lease = web.clients.for_login() if method.public else client_for(request)
     with ExitStack() as until_sent:
-        async with web.clients.for_login() if method.public else client_for(request) as client:
+        async with lease as client:
             async with uploaded(client, message):
                 calling = _call(client, method, message)
                 if getattr(message, "wait_ms", 0):

@@ -18,6 +18,7 @@ from coord.web.context import Web
 from coord.web.errors import busy
 
 MAX_UNSENT_BYTES: Final = 128 * 1024 * 1024
+_RESERVED_RESPONSES: Final = 4
 _RELEASE_DELAY_MS: Final = 1_000
 _DISCARD_TIMEOUT_MS: Final = 1_000
 
@@ -64,11 +65,13 @@ class Downloads:
         self._client = client
         self._web = web
         self._loaded = 0
+        self._reserved_for = ""
 
     def close(self) -> None:
         """Stop counting the values against the memory of the process, once they are sent."""
         self._web.large_value_bytes -= self._loaded
-        self._loaded = 0
+        self._web.large_value_users.discard(self._reserved_for)
+        self._loaded, self._reserved_for = 0, ""
 
     async def resolve(self, request: Any, response: Any) -> None:
         """Change a response to this request in place. Raises CoordError."""
@@ -174,10 +177,21 @@ class Downloads:
     async def _value(self, data: bytes, owner: Owner) -> bytes:
         size = _size_behind(data)
         if size and self._web.large_value_bytes - self._loaded >= MAX_UNSENT_BYTES:
-            raise busy("too many large values are being sent")
+            await self._reserve()
         self._loaded += size
         self._web.large_value_bytes += size
         return await resolved(self._client._core, data, owner, None)
+
+    async def _reserve(self) -> None:
+        """Admit one response of the user beyond the limit. Raises BusyError."""
+        if self._reserved_for:
+            return
+        users = self._web.large_value_users
+        user = (await self._client.auth.whoami()).user
+        if not user or user in users or len(users) >= _RESERVED_RESPONSES:
+            raise busy("too many large values are being sent")
+        users.add(user)
+        self._reserved_for = user
 
     def _check_room(self) -> None:
         if self._loaded >= MAX_VALUE_BYTES:

@@ -135,7 +135,9 @@ async def _token_of(visit: Visit) -> str:
         return token
     if not (visit.text("user") and visit.text("password")):
         raise BadInput("enter a user name and a password, or a token")
-    return (await visit.web.clients.login(visit.text("user").strip(), visit.text("password"))).text
+    user = visit.text("user").strip()
+    async with visit.web.logins.attempt(visit.request.client, user):
+        return (await visit.web.clients.login(user, visit.text("password"))).text
 
 
 def _onward(visit: Visit, identity: CallerIdentity) -> Response:

@@ -18,7 +18,7 @@ from coord.web.api.calls import converted, json_response
 from coord.web.api.json_reader import read_message, split_documents
 from coord.web.api.methods import client_method
 from coord.web.api.operations import reach_a_node
-from coord.web.callers import check_writable, client_for, reader_of, while_connected
+from coord.web.callers import check_writable, client_for, login_client, reader_of, while_connected
 from coord.web.context import web_of
 from coord.web.errors import invalid
 from coord.web.etcd import streams
@@ -123,7 +123,7 @@ async def _serve(request: Request) -> Response:
 
 
 async def _call(request: Request, method: streams.Method, kind: Kind, message: Any) -> Any:
-    lease = web_of(request).clients.for_login() if kind is Kind.LOGIN else client_for(request)
+    lease = login_client(request, message.name) if kind is Kind.LOGIN else client_for(request)
     async with lease as client:
         core = client._core
         if kind in {Kind.READ, Kind.LOGIN}:
