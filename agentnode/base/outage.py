@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from coord.durations import backoff
+
 FIRST_REMINDER_S: Final = 10.0
 LONGEST_S: Final = 600.0
 
@@ -39,7 +41,7 @@ class Outage:
             self._since_s, self._interval_s = now_s, FIRST_REMINDER_S
             self._log.warning(self._began, error=str(error), **facts)
         elif now_s >= self._reminder_s:
-            self._interval_s = min(self._interval_s * 2, LONGEST_S)
+            self._interval_s = backoff(self._interval_s, LONGEST_S)
             seconds = round(now_s - self._since_s)
             facts = {"for_s": seconds, "failures": self._failures, **facts}
             self._log.warning(self._goes_on, error=str(error), **facts)

@@ -24,6 +24,7 @@ from agentnode.replay.journal import Written
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord.client import Delivery
+from coord.client.durations import Duration
 from coord.client.journal_types import HINT_MARK
 from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
@@ -69,7 +70,7 @@ class _ReplayedDeliveries(Deliveries):
         max_messages: int,
         wait_ms: int | None,
         done: Iterable[Delivery],
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> list[Delivery]:
         if current_step() is not None:
             return await super().fetch(source, max_messages, wait_ms, done, timeout_ms)
@@ -93,7 +94,7 @@ class _ReplayedDeliveries(Deliveries):
         return found
 
     async def report(
-        self, outcomes: Iterable[tuple[Delivery, pb.Ack]], timeout_ms: int | None
+        self, outcomes: Iterable[tuple[Delivery, pb.Ack]], timeout_ms: Duration | None
     ) -> list[Delivery]:
         """A replayed delivery is not reported as stale, because an earlier run may have settled
         it. If its acknowledgement comes too late, this run skips the message when it returns."""

@@ -18,6 +18,7 @@ import structlog
 
 from agentnode.base.exit_status import how_it_ended
 from agentnode.base.process_groups import new_file, variables_for
+from coord.durations import backoff
 
 EXIT_OK = 0
 EXIT_USAGE = 2
@@ -105,7 +106,7 @@ class Supervisor:
                 "worker process ended", reason=f"it {how_it_ended(code)}", restart_in_s=backoff_s
             )
             await self._pause(changed, backoff_s)
-            backoff_s = min(backoff_s * 2, self._backoff_max_s)
+            backoff_s = backoff(backoff_s, self._backoff_max_s)
 
     async def _run_once(self, index: int, command: Sequence[str], changed: asyncio.Event) -> int:
         groups_fd = new_file()

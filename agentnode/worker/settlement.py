@@ -41,6 +41,7 @@ from agentnode.base.prerequisites import Client, with_prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
 from coord.client.journal_types import CHANGED_REASON
+from coord.durations import backoff
 from coord.pb.task_pb2 import Restart
 from coord.pointers import MAX_INLINE_BYTES
 
@@ -213,7 +214,7 @@ class Returns:
         self._times[task_id] = times + 1
         if len(self._times) > self._most:
             self._times.popitem(last=False)
-        delay_ms = min(_RETURN_FIRST_MS * 2 ** min(times, 10), _RETURN_MAX_MS)
+        delay_ms = backoff(_RETURN_FIRST_MS, _RETURN_MAX_MS, times)
         return int(delay_ms * random.uniform(0.8, 1.0))
 
     def is_news(self, reason: str) -> bool:
@@ -252,7 +253,7 @@ async def _deliver(held: HeldTask, call: Callable[[], Awaitable[object]]) -> Coo
         else:
             return None
         await asyncio.sleep(backoff_s)
-        backoff_s = min(backoff_s * 2, _BACKOFF_MAX_S)
+        backoff_s = backoff(backoff_s, _BACKOFF_MAX_S)
 
 
 def _refused(refusal: CoordError | None) -> Ending | None:

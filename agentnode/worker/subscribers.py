@@ -29,6 +29,7 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
+from coord.durations import backoff
 from coord.pointers import MAX_INLINE_BYTES
 
 _BATCH: Final = 100
@@ -88,7 +89,7 @@ class _Loop:
             except Exception:
                 self._log.exception("cannot start tasks for messages")
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+            pause_s = backoff(pause_s, _MAX_PAUSE_S)
 
     async def _is_on_standby(self) -> bool:
         """Only the current version subscribes, validates messages and chooses task options."""
@@ -204,4 +205,4 @@ class _Loop:
             if last.state is not TaskState.READY or clock.now_s() >= until_s:
                 return  # with a higher priority, for example, its tasks overtake the others
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, 1)
+            pause_s = backoff(pause_s, 1)

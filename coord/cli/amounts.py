@@ -11,38 +11,22 @@ from typing import Final
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import pairs
 from coord.client import Rate
+from coord.durations import parse_ms
 from coord.workflow.requirements import requirement_of
 
 AMOUNT: Final = (1 << 53) - 1  # the largest one
-_UNITS_MS: Final = {
-    **dict.fromkeys(("ms",), 1),
-    **dict.fromkeys(("s", "sec", "second"), 1_000),
-    **dict.fromkeys(("m", "min", "minute"), 60_000),
-    **dict.fromkeys(("h", "hour"), 3_600_000),
-    **dict.fromkeys(("d", "day"), 86_400_000),
-}
 _UNITS_BYTES: Final = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
 _UNIX_MS_DIGITS: Final = 13
-_PERIOD: Final = re.compile(rf"(\d{{0,12}})\s*({'|'.join(_UNITS_MS)})")
 _RATE: Final = re.compile(r"(\d{1,12})\s*/\s*(.+)")
 
 
 def period_ms(text: str, what: str) -> int:
     """Return a period in milliseconds: 500ms, 10s, 5min, 1h, 7d; a unit alone is one of it."""
-    found = _PERIOD.fullmatch(text.strip().lower())
-    length_ms = int(found[1] or 1) * _UNITS_MS[found[2]] if found else 0
-    if not length_ms:
+    if (length_ms := parse_ms(text)) is None:
         raise CommandError(
             f"{what} must be a duration such as 500ms, 10s, 5min, 1h or 7d, not {text!r}", USAGE
         )
     return length_ms
-
-
-def period_text(length_ms: int) -> str:
-    """Return a period as it can be given: 250ms, 10s, 1d."""
-    units = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1}
-    unit = next(name for name, unit_ms in units.items() if not length_ms % unit_ms)
-    return f"{length_ms // units[unit]}{unit}"
 
 
 def size_bytes(text: str) -> int:

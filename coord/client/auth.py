@@ -19,6 +19,7 @@ from coord.client.auth_types import (
     User,
 )
 from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
 from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
@@ -60,7 +61,7 @@ class Auth:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
 
-    async def whoami(self, *, timeout_ms: int | None = None) -> CallerIdentity:
+    async def whoami(self, *, timeout_ms: Duration | None = None) -> CallerIdentity:
         """Return the identity and roles of the caller."""
         reply = await self._core.read(WHO_AM_I, pb.WhoAmIRequest(), timeout_ms)
         return CallerIdentity(
@@ -73,13 +74,13 @@ class Auth:
         )
 
     async def login(
-        self, user: str, password: str, *, ttl_ms: int = 0, timeout_ms: int | None = None
+        self, user: str, password: str, *, ttl_ms: Duration = 0, timeout_ms: Duration | None = None
     ) -> NewToken:
         """Exchange a user's password for a token that is valid for `ttl_ms` (0 means 12 hours).
         Raises UnauthenticatedError if the password is wrong."""
         drawn = new_token(TokenKind.ACCESS)
         request = pb.LoginRequest(
-            user=user, password=password, secret_hash=drawn.secret_hash, ttl_ms=ttl_ms
+            user=user, password=password, secret_hash=drawn.secret_hash, ttl_ms=to_ms(ttl_ms)
         )
         return _made(self._core, drawn, await self._core.read(LOGIN, request, timeout_ms))
 
@@ -94,7 +95,7 @@ class Auth:
         disabled: bool = False,
         only_new: bool = False,
         expected_revision: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> User:
         """Create or update a user. `roles` replaces the user's roles, each written as `worker`,
         `worker@NAMESPACE` or `worker@*`. Omit `password` to keep the current one, or pass an empty
@@ -120,7 +121,7 @@ class Auth:
 
         return _user((await self._core.write(PUT_USER, build, timeout_ms)).user)
 
-    async def get_user(self, name: str, *, timeout_ms: int | None = None) -> User:
+    async def get_user(self, name: str, *, timeout_ms: Duration | None = None) -> User:
         """Return a user. Raises NotFoundError if the user does not exist."""
         request = pb.ListUsersRequest(after_name=name[:-1])  # which comes before the name
         pager = Pager(self._core, timeout_ms)
@@ -132,14 +133,14 @@ class Auth:
         raise NotFoundError(f"user {name!r} not found", "USER_NOT_FOUND", {"user": name})
 
     async def list_users(
-        self, *, limit: int | None = None, after: str = "", timeout_ms: int | None = None
+        self, *, limit: int | None = None, after: str = "", timeout_ms: Duration | None = None
     ) -> list[User]:
         """Return up to `limit` users sorted by name, starting after the name `after`."""
         request = pb.ListUsersRequest(after_name=after)
         pager = Pager(self._core, timeout_ms, limit or None)
         return await pager.collect(LIST_USERS, request, "users", _user, after_name="name")
 
-    async def delete_user(self, name: str, *, timeout_ms: int | None = None) -> None:
+    async def delete_user(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a user and all of the user's tokens. Raises NotFoundError if the user does not
         exist."""
 
@@ -156,7 +157,7 @@ class Auth:
         rules: Iterable[Rule | str],
         *,
         expected_revision: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Create a role or replace its rules. Rules are strings such as `submit queue:mail-*`; see
         `Rule.parse`. `expected_revision` works as in `put_user`."""
@@ -170,7 +171,7 @@ class Auth:
 
         await self._core.write(PUT_ROLE, build, timeout_ms)
 
-    async def list_roles(self, *, timeout_ms: int | None = None) -> list[Role]:
+    async def list_roles(self, *, timeout_ms: Duration | None = None) -> list[Role]:
         """Return all roles, including the built-in ones."""
         reply = await self._core.read(LIST_ROLES, pb.ListRolesRequest(), timeout_ms)
         return [
@@ -183,7 +184,7 @@ class Auth:
             for role in reply.roles
         ]
 
-    async def delete_role(self, name: str, *, timeout_ms: int | None = None) -> None:
+    async def delete_role(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a role that is no longer assigned to any user. Raises NotFoundError if the role
         does not exist."""
 
@@ -198,10 +199,10 @@ class Auth:
         self,
         user: str = "",
         *,
-        ttl_ms: int = 0,
+        ttl_ms: Duration = 0,
         roles: Iterable[str] = (),
         note: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NewToken:
         """Create a token for a user, by default the caller. The token expires after `ttl_ms`; with
         0 it is valid until revoked. Pass `roles` to restrict the token to what both the user and
@@ -209,18 +210,18 @@ class Auth:
         narrowed = tuple(roles)
 
         def fill(request: pb.CreateTokenRequest) -> None:
-            request.user, request.ttl_ms, request.note = user, ttl_ms, note
+            request.user, request.ttl_ms, request.note = user, to_ms(ttl_ms), note
             request.roles.extend(narrowed)
 
         return await self._create(TokenKind.ACCESS, fill, timeout_ms)
 
     async def create_join_token(
-        self, node_id: str, *, ttl_ms: int = 3_600_000, timeout_ms: int | None = None
+        self, node_id: str, *, ttl_ms: Duration = 3_600_000, timeout_ms: Duration | None = None
     ) -> NewToken:
         """Create a single-use token that lets the node `node_id` join with `coord serve --join`."""
 
         def fill(request: pb.CreateTokenRequest) -> None:
-            request.node_id, request.ttl_ms = node_id, ttl_ms
+            request.node_id, request.ttl_ms = node_id, to_ms(ttl_ms)
 
         return await self._create(TokenKind.JOIN, fill, timeout_ms)
 
@@ -229,7 +230,7 @@ class Auth:
         task: ClaimedTask,
         *,
         roles: Iterable[str] = (),
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NewToken:
         """Create a token that is valid only for the current lease of a task. In an unsecured
         cluster its text is empty, which clients treat as no token."""
@@ -249,7 +250,7 @@ class Auth:
         *,
         limit: int | None = None,
         after: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[TokenInfo]:
         """Return up to `limit` tokens sorted by ID, starting after the ID `after`. An empty `user`
         lists the tokens of all users."""
@@ -257,7 +258,7 @@ class Auth:
         pager = Pager(self._core, timeout_ms, limit or None)
         return await pager.collect(LIST_TOKENS, request, "tokens", _token_info, after_id="id")
 
-    async def revoke_token(self, token_id: str, *, timeout_ms: int | None = None) -> None:
+    async def revoke_token(self, token_id: str, *, timeout_ms: Duration | None = None) -> None:
         """Revoke a token immediately. Raises NotFoundError if the token does not exist."""
 
         def build(header: common_pb2.RequestHeader) -> pb.RevokeTokenRequest:
@@ -266,7 +267,7 @@ class Auth:
         await self._core.write(REVOKE_TOKEN, build, timeout_ms)
 
     async def revoke_certificate(
-        self, serial: str, *, until_unix_ms: int = 0, timeout_ms: int | None = None
+        self, serial: str, *, until_unix_ms: int = 0, timeout_ms: Duration | None = None
     ) -> None:
         """Revoke a certificate. `serial` is hexadecimal, as printed by `openssl x509 -serial`.
         `until_unix_ms` is the certificate's expiry time; 0 means ten years from now."""
@@ -281,7 +282,7 @@ class Auth:
     # ---- the audit log
 
     async def audit(
-        self, *, after: int = 0, limit: int = 1_000, timeout_ms: int | None = None
+        self, *, after: int = 0, limit: int = 1_000, timeout_ms: Duration | None = None
     ) -> AuditPage:
         """Return a page of the audit log, oldest first, starting after record number `after`."""
         request = pb.ListAuditRequest(after_number=after, limit=min(limit, PAGE_ROWS))
@@ -306,7 +307,7 @@ class Auth:
         self,
         kind: TokenKind,
         fill: Callable[[pb.CreateTokenRequest], None],
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> NewToken:
         drawn = new_token(kind)
 

@@ -13,6 +13,7 @@ import grpc.aio
 from coord.backup.errors import BackupError
 from coord.backup.manifest import QUORUM, BackupInfo, Manifest
 from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.errors import (
     BackupFailedError,
@@ -56,10 +57,10 @@ class Backups:
         destination: str | os.PathLike[str],
         *,
         key_file: str | os.PathLike[str] | None = None,
-        max_stale_ms: int | None = 0,
+        max_stale_ms: Duration | None = 0,
         skip_missing_values: bool = False,
         history: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
         includes every write acknowledged before the call and, with `history`, the run history.
@@ -83,7 +84,7 @@ class Backups:
                 request = pb.CreateBackupRequest(
                     skip_missing_values=skip_missing_values, history=history
                 )
-                async with aclosing(self._parts(request, max_stale_ms, timeout_ms)) as parts:
+                async with aclosing(self._parts(request, to_ms(max_stale_ms), timeout_ms)) as parts:
                     info = await save(parts, target, key)
         except BackupError as error:
             raise BackupFailedError(str(error), "BACKUP_FAILED") from error
@@ -93,7 +94,7 @@ class Backups:
         return info
 
     async def _parts(
-        self, request: pb.CreateBackupRequest, max_stale_ms: int | None, timeout_ms: int | None
+        self, request: pb.CreateBackupRequest, max_stale_ms: int | None, timeout_ms: Duration | None
     ) -> AsyncGenerator[pb.BackupPart]:
         try:
             stream, part = await self._open_current(request, self._core.deadline(timeout_ms))
@@ -158,7 +159,7 @@ class Backups:
         indexes = await asyncio.gather(*map(applied_index, connections))
         return connections[indexes.index(max(indexes))] if any(indexes) else None
 
-    async def _record(self, manifest: Manifest, timeout_ms: int | None) -> None:
+    async def _record(self, manifest: Manifest, timeout_ms: Duration | None) -> None:
         request = pb.RecordBackupRequest(
             revision=manifest.revision,
             created_unix_ms=manifest.created_unix_ms,

@@ -17,6 +17,7 @@ from coord.client.bulk.bulk import Bulk
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.deployments import Deployments
+from coord.client.durations import Duration, to_ms
 from coord.client.history.history import History
 from coord.client.journal import Journal
 from coord.client.keys.leases import Leases
@@ -88,8 +89,8 @@ class Client:
         token: str = "",
         namespace: str = "",
         name: str = "",
-        session_ttl_ms: int = 15_000,
-        timeout_ms: int = 10_000,
+        session_ttl_ms: Duration = 15_000,
+        timeout_ms: Duration = 10_000,
         kind: str = "client",
         labels: Mapping[str, str] | None = None,
         queues: Sequence[str] = (),
@@ -98,10 +99,11 @@ class Client:
         end_session: bool = True,
         compress: bool = True,
     ) -> None:
+        timeout_ms = to_ms(timeout_ms)
         check_new()
         parts, access = reach(endpoints, credentials, token=token, namespace=namespace)
         options = SessionOptions(
-            ttl_ms=session_ttl_ms,
+            ttl_ms=to_ms(session_ttl_ms),
             kind=kind,
             name=name or f"{socket.gethostname()}:{os.getpid()}",
             labels=dict(labels or {}),
@@ -155,7 +157,7 @@ class Client:
         """The ID of the current session, or 0 if none is open."""
         return self._core.keeper.session_id
 
-    async def open_session(self, *, timeout_ms: int | None = None) -> int:
+    async def open_session(self, *, timeout_ms: Duration | None = None) -> int:
         """Open the session now instead of on the first write, and return its ID."""
         session = await self._core.keeper.get(self._core.deadline(timeout_ms))
         return session.session_id

@@ -21,6 +21,7 @@ from coord.client.cluster_types import (
     ResourceUsage,
 )
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.discovery import STATUS
 from coord.client.transport.errors import (
@@ -89,7 +90,7 @@ class Cluster:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
 
-    async def status(self, *, timeout_ms: int | None = None) -> ClusterStatus:
+    async def status(self, *, timeout_ms: Duration | None = None) -> ClusterStatus:
         """Return the status of every member. Works without a leader, as long as one node
         responds."""
         reply = await self._core.read(STATUS, pb.StatusRequest(), timeout_ms)
@@ -110,7 +111,7 @@ class Cluster:
             restored_state_unix_ms=reply.restored_state_unix_ms,
         )
 
-    async def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
+    async def node_status(self, address: str, *, timeout_ms: Duration | None = None) -> NodeStatus:
         """Return the status reported by the node at `address`. The call is not retried."""
         timeout_s = self._core.deadline(timeout_ms).remaining_s
         async with self._new_connection(address) as connection:
@@ -128,7 +129,7 @@ class Cluster:
             usage=_usage(reply.usage),
         )
 
-    async def digests(self, *, timeout_ms: int | None = None) -> list[NodeDigest]:
+    async def digests(self, *, timeout_ms: Duration | None = None) -> list[NodeDigest]:
         """Return each member's state digest, taken after the member has applied everything
         committed at the time of the call. The result for an unreachable member has `error` set."""
         deadline = self._core.deadline(timeout_ms)
@@ -138,7 +139,7 @@ class Cluster:
         digests = [self._digest(member, index, timeout_s) for member in status.members]
         return list(await asyncio.gather(*digests))
 
-    async def diagnose(self, *, timeout_ms: int | None = None) -> list[NodeDiagnosis]:
+    async def diagnose(self, *, timeout_ms: Duration | None = None) -> list[NodeDiagnosis]:
         """Measure each member's disk, clock and network delay, as `coord doctor` does. The node
         that responded comes first; members that are unreachable or run an older release are
         omitted. Works without a leader."""
@@ -154,7 +155,7 @@ class Cluster:
             raise
 
     async def transfer_leader(
-        self, target: str = "", *, timeout_ms: int | None = None
+        self, target: str = "", *, timeout_ms: Duration | None = None
     ) -> LeaderTransfer:
         """Transfer leadership to the node with the ID `target`, by default the most up-to-date
         follower."""
@@ -170,12 +171,12 @@ class Cluster:
         self._core.caller.discovery.refresh_soon()
         return LeaderTransfer(reply.leader, reply.term)
 
-    async def members(self, *, timeout_ms: int | None = None) -> list[Member]:
+    async def members(self, *, timeout_ms: Duration | None = None) -> list[Member]:
         """Return the members of the cluster. The read is linearizable."""
         return _members(await self._core.read(LIST_MEMBERS, pb.ListMembersRequest(), timeout_ms))
 
     async def add_member(
-        self, node_id: str, address: str, peer_address: str, *, timeout_ms: int | None = None
+        self, node_id: str, address: str, peer_address: str, *, timeout_ms: Duration | None = None
     ) -> list[Member]:
         """Add a node as a learner and return the members. A learner replicates the log but does not
         vote until it is promoted. Raises FailedPreconditionError if the ID or an address is in use,
@@ -186,7 +187,9 @@ class Cluster:
             lambda: self._core.caller.call(ADD_MEMBER, request, deadline), deadline
         )
 
-    async def promote_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
+    async def promote_member(
+        self, node_id: str, *, timeout_ms: Duration | None = None
+    ) -> list[Member]:
         """Promote a learner to a voting member and return the members. Waits up to the timeout for
         the learner to catch up. Raises NotFoundError for an unknown node, and
         FailedPreconditionError if it cannot be promoted."""
@@ -196,7 +199,9 @@ class Cluster:
             lambda: self._core.caller.call(PROMOTE_MEMBER, request, deadline), deadline
         )
 
-    async def remove_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
+    async def remove_member(
+        self, node_id: str, *, timeout_ms: Duration | None = None
+    ) -> list[Member]:
         """Remove a member and return the remaining ones. A leader transfers leadership first, and
         the removed node shuts down.
 
@@ -213,12 +218,14 @@ class Cluster:
             deadline,
         )
 
-    async def level(self, *, timeout_ms: int | None = None) -> FeatureLevel:
+    async def level(self, *, timeout_ms: Duration | None = None) -> FeatureLevel:
         """Return the cluster's feature level and the highest level that each member supports. The
         read is linearizable."""
         return _level(await self._core.read(GET_LEVEL, pb.GetLevelRequest(), timeout_ms))
 
-    async def raise_level(self, level: int = 0, *, timeout_ms: int | None = None) -> FeatureLevel:
+    async def raise_level(
+        self, level: int = 0, *, timeout_ms: Duration | None = None
+    ) -> FeatureLevel:
         """Raise the feature level, by default to the highest that the leader supports. The level
         cannot be lowered again. Raises FailedPreconditionError if a member is disconnected or does
         not support the level. The call is idempotent."""
@@ -226,18 +233,20 @@ class Cluster:
         deadline = self._core.deadline(timeout_ms)
         return _level(await self._core.caller.call(RAISE_LEVEL, request, deadline))
 
-    async def quota(self, *, timeout_ms: int | None = None) -> Quota:
+    async def quota(self, *, timeout_ms: Duration | None = None) -> Quota:
         """Return the size of the replicated state and its quota. The read is linearizable."""
         return _quota(await self._core.read(GET_QUOTA, pb.GetQuotaRequest(), timeout_ms))
 
-    async def set_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
+    async def set_quota(self, limit_bytes: int, *, timeout_ms: Duration | None = None) -> Quota:
         """Set the maximum size of the replicated state. With 0, the limit is derived from the
         machine's memory. The call is idempotent."""
         request = pb.SetQuotaRequest(limit_bytes=limit_bytes)
         deadline = self._core.deadline(timeout_ms)
         return _quota(await self._core.caller.call(SET_QUOTA, request, deadline))
 
-    async def set_disk_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
+    async def set_disk_quota(
+        self, limit_bytes: int, *, timeout_ms: Duration | None = None
+    ) -> Quota:
         """Set the maximum size of the values on disk. With 0, only the free disk space limits
         it. The call is idempotent."""
         request = pb.SetDiskQuotaRequest(limit_bytes=limit_bytes)
@@ -245,7 +254,7 @@ class Cluster:
         return _quota(await self._core.caller.call(SET_DISK_QUOTA, request, deadline))
 
     async def namespace_quota(
-        self, namespace: str, *, timeout_ms: int | None = None
+        self, namespace: str, *, timeout_ms: Duration | None = None
     ) -> NamespaceQuota:
         """Return a namespace's task usage and quota. An empty name means the default namespace. The
         read is linearizable."""
@@ -258,7 +267,7 @@ class Cluster:
         *,
         limit_tasks: int = 0,
         limit_bytes: int = 0,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NamespaceQuota:
         """Limit the number and total size of a namespace's tasks; 0 means unlimited. The call is
         idempotent."""
@@ -269,7 +278,7 @@ class Cluster:
         reply = await self._core.caller.call(SET_NAMESPACE_QUOTA, request, deadline)
         return _of_namespace(reply)
 
-    async def resume(self, *, timeout_ms: int | None = None) -> bool:
+    async def resume(self, *, timeout_ms: Duration | None = None) -> bool:
         """Lift the hold of a restored cluster, so that tasks are assigned and timers run again.
         Paused queues stay paused. Return False if the cluster was not on hold."""
         reply = await self._core.write(

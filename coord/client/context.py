@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from coord.client.durations import Duration, to_ms
 from coord.client.session import SessionKeeper, Writer
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError
@@ -27,11 +28,14 @@ class ClientContext:
     closed: bool = False
     made_after_forks: int = 0
 
-    def deadline(self, timeout_ms: int | None, *, wait_ms: int = 0) -> Deadline:
+    def deadline(self, timeout_ms: Duration | None, *, wait_ms: int = 0) -> Deadline:
         """Return the deadline of a call that starts now. Raises ClientClosedError when the call
         must not be made."""
         self.check_usable()
-        return Deadline((self.timeout_ms if timeout_ms is None else timeout_ms) + wait_ms)
+        return Deadline(self.timeout_or_default(timeout_ms) + wait_ms)
+
+    def timeout_or_default(self, timeout_ms: Duration | None) -> int:
+        return self.timeout_ms if timeout_ms is None else to_ms(timeout_ms)
 
     def check_usable(self) -> None:
         if self.closed:
@@ -42,7 +46,7 @@ class ClientContext:
         self,
         method: ClientMethod[Req, Rep],
         request: Req,
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
         *,
         wait_ms: int = 0,
         stale: Stale | None = None,
@@ -70,6 +74,6 @@ class ClientContext:
         self,
         method: ClientMethod[Req, Rep],
         build: Callable[[common_pb2.RequestHeader], Req],
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> Rep:
         return await self.writer.write(method, build, self.deadline(timeout_ms))

@@ -12,6 +12,7 @@ from typing import Final
 
 from coord.client.context import ClientContext
 from coord.client.deployment_types import AppVersion, Deployment
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
@@ -52,7 +53,7 @@ class Deployments:
         self._core = core
 
     async def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[Deployment]:
         """Return all versions, oldest first, with their workers and unfinished work."""
         request = pb.ListDeploymentsRequest()
@@ -70,7 +71,9 @@ class Deployments:
             for one in reply.deployments
         ]
 
-    async def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
+    async def set(
+        self, version: str, share: int = 100, *, timeout_ms: Duration | None = None
+    ) -> None:
         """Route `share` percent of an application's new runs to `version`, regardless of the
         submitter. The rest go to the version that received them before. Existing runs keep their
         version. Raises NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the
@@ -81,7 +84,7 @@ class Deployments:
 
         await self._core.write(SET_DEPLOYMENT, build, timeout_ms)
 
-    async def unset(self, version: str, *, timeout_ms: int | None = None) -> None:
+    async def unset(self, version: str, *, timeout_ms: Duration | None = None) -> None:
         """Remove all shares of the application that `version` belongs to, so that new runs use
         their submitter's version again."""
 
@@ -97,7 +100,7 @@ class Deployments:
         *,
         workflow_id: str = "",
         task_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Move the runs pinned to version `source` to `target`, or unpin them if `target` is empty.
         With `workflow_id` or `task_id`, move only that run and its descendants. Running attempts

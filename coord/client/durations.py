@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from enum import IntEnum
-from typing import Any, Final, TypeAlias, overload
+from typing import Any, Final, TypeAlias
 
+from coord.durations import Duration, to_ms
 from coord.task_options.table import OPTIONS
 
-Duration: TypeAlias = int | timedelta
+__all__ = ["Duration", "Share", "enum_number", "option_value", "to_ms", "to_permille"]
+
 Share: TypeAlias = int | float
 
 _WORDS: Final = {one.name: one.words for one in OPTIONS if one.words and not one.annotation}
@@ -16,18 +17,6 @@ _SHARES: Final = frozenset(one.name for one in OPTIONS if one.type == "share")
 _DURATIONS: Final = frozenset(one.name for one in OPTIONS if one.type == "duration")
 _CLIENT: Final = "coord.client."
 _PERMILLE: Final = 1_000
-_MILLISECOND: Final = timedelta(milliseconds=1)
-
-
-@overload
-def to_ms(value: Duration) -> int: ...
-@overload
-def to_ms(value: Duration | None) -> int | None: ...
-def to_ms(value: Duration | None) -> int | None:
-    """Return a duration in milliseconds. Any other type passes through, for the caller to validate.
-
-    A `timedelta` is rounded up, because 0 often means "the default" or "no limit"."""
-    return -(-value // _MILLISECOND) if isinstance(value, timedelta) else value
 
 
 def to_permille(share: Share) -> int:

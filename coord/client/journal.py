@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from coord.client.blobs.large_values import upload_value, whole_entry
 from coord.client.blobs.transfer import Owner
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.journal_types import (
     JournalCall,
     JournalEntry,
@@ -57,7 +58,7 @@ class Journal:
         key: str,
         outcome: bytes = b"",
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Record the outcome of a step and return None. If the journal already has an entry for
         `key`, return that entry unchanged; use its outcome instead of yours. Raises
@@ -70,7 +71,7 @@ class Journal:
         key: str,
         *,
         repeatable: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Record the intent to perform a side effect. Returns None if the caller may perform it
         now. Otherwise returns the existing entry, whose state is EFFECT_DONE if the effect happened
@@ -85,14 +86,14 @@ class Journal:
         key: str,
         outcome: bytes = b"",
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Record that a side effect happened. This requires the fencing token that began the
         effect, and works even after that lease was lost."""
         await self._write(task, JournalWrite(JournalState.EFFECT_DONE, key, outcome), timeout_ms)
 
     async def withdraw(
-        self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: int | None = None
+        self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: Duration | None = None
     ) -> None:
         """Record that a side effect definitely did not happen, so that it can be begun again."""
         await self._write(task, JournalWrite(JournalState.EFFECT_NOT_DONE, key), timeout_ms)
@@ -107,7 +108,7 @@ class Journal:
         omit_outcomes: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[JournalEntry]:
         """Return a task's journal entries in order, starting after entry number `after`. With a
         `limit`, return at most that many and only as many as fit in one response, but at least one
@@ -144,7 +145,7 @@ class Journal:
         task: ClaimedTask | TaskHandle,
         items: Sequence[JournalWrite],
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[JournalResult]:
         """Write several entries in order, in one request. Returns one result per entry, and raises
         only if the whole request fails."""
@@ -176,7 +177,9 @@ class Journal:
                 results[at] = JournalResult(whole, None)
         return results
 
-    async def _upload_outcomes(self, items: list[pb.JournalItem], timeout_ms: int | None) -> int:
+    async def _upload_outcomes(
+        self, items: list[pb.JournalItem], timeout_ms: Duration | None
+    ) -> int:
         """Replace large outcomes by pointers, and return the new size of the items."""
         for item in items:
             owner = item.task_id
@@ -184,7 +187,7 @@ class Journal:
         return sum(map(size_of, items))
 
     async def _write(
-        self, task: ClaimedTask | TaskHandle, item: JournalWrite, timeout_ms: int | None
+        self, task: ClaimedTask | TaskHandle, item: JournalWrite, timeout_ms: Duration | None
     ) -> JournalEntry | None:
         ((known, error),) = await self.write(task, [item], timeout_ms=timeout_ms)
         if error is not None:

@@ -10,9 +10,11 @@ from collections.abc import Awaitable, Sequence
 from typing import Literal
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.keys.watch import Subscription, Watch, key_value_of
 from coord.client.keys.watching import Watching
 from coord.client.kv_pages import can_be_paged, delete_in_pages, is_too_large, read_in_pages
+from coord.client.paging import Pager
 from coord.client.primitives.fences import Fences, fenced_txn
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import InvalidArgumentError
@@ -173,7 +175,7 @@ class Kv:
         revision: int = 0,
         serializable: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> KeyValue | None:
         """Return a key's entry, or None if the key does not exist. Pass `revision` to read it at an
         earlier revision."""
@@ -189,7 +191,7 @@ class Kv:
         limit: int = 0,
         revision: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[KeyValue]:
         """Return the entries whose keys start with `prefix`, sorted by key."""
         found = await self.range(
@@ -215,7 +217,7 @@ class Kv:
         count_only: bool = False,
         serializable: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RangeResult:
         """Return one key, or the range from `key` up to but excluding `range_end`. A `range_end` of
         b"\\0" means no upper bound.
@@ -256,27 +258,23 @@ class Kv:
         self,
         key: Key,
         *,
-        limit: int = 100,
+        limit: int | None = None,
         before_revision: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[KeyVersion]:
         """Return up to `limit` writes and deletions of a key, newest first, optionally only those
         before a revision. Versions that were replaced before the last compaction are gone."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: list[KeyVersion] = []
-        request = key_history_pb2.KeyHistoryRequest(key=to_bytes(key))
-        while len(found) < limit:
-            request.limit = limit - len(found)
-            request.before_revision = found[-1].revision if found else before_revision
-            reply = await self._core.ask(KEY_HISTORY, request, deadline, stale)
-            for one in reply.versions:
-                found += [KeyVersion(one.revision, None if one.deleted else one.value, one.version)]
-            if not reply.more:
-                break
-        return found
+        request = key_history_pb2.KeyHistoryRequest(
+            key=to_bytes(key), before_revision=before_revision
+        )
+        pager = Pager(self._core, timeout_ms, limit, stale)
+        pages = pager.pages(KEY_HISTORY, request, "versions", before_revision="revision")
+        return [
+            KeyVersion(one.revision, None if one.deleted else one.value, one.version)
+            async for reply in pages
+            for one in reply.versions
+        ]
 
     async def put(
         self,
@@ -285,7 +283,7 @@ class Kv:
         *,
         lease: int = 0,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Set a key and return the revision of the write."""
         if fence is not None:
@@ -297,14 +295,14 @@ class Kv:
         return reply.header.revision
 
     async def delete(
-        self, key: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+        self, key: Key, *, fence: Fences | None = None, timeout_ms: Duration | None = None
     ) -> bool:
         """Delete a key. Returns False if it did not exist."""
         result = await self.delete_range(key, fence=fence, timeout_ms=timeout_ms)
         return result.deleted > 0
 
     async def delete_prefix(
-        self, prefix: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+        self, prefix: Key, *, fence: Fences | None = None, timeout_ms: Duration | None = None
     ) -> int:
         """Delete all keys that start with `prefix`, and return how many were deleted.
 
@@ -337,7 +335,7 @@ class Kv:
         *,
         prev_kv: bool = False,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> DeleteResult:
         """Atomically delete one key, or the range from `key` up to but excluding `range_end`.
 
@@ -360,7 +358,7 @@ class Kv:
         failure: Sequence[Op] = (),
         *,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> TxnResult:
         """Atomically run the `success` operations if all comparisons are true, and the `failure`
         operations otherwise.
@@ -381,7 +379,7 @@ class Kv:
         value: Key,
         *,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Set a key only if its `mod_revision` equals `expected_mod_revision`. Pass 0 to require
         that the key does not exist."""
@@ -403,7 +401,7 @@ class Kv:
         prev_kv: bool = False,
         only: Literal["put", "delete"] | None = None,
         progress: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Watch:
         """Watch one key, the range from `key` up to but excluding `range_end`, or with `prefix` all
         keys that start with `key`. See `Watch`.
@@ -432,7 +430,7 @@ class Kv:
         within_ms = self._core.deadline(timeout_ms).timeout_ms
         return Watch(self._watching, Subscription(request, progress=progress), within_ms)
 
-    async def compact(self, revision: int, *, timeout_ms: int | None = None) -> None:
+    async def compact(self, revision: int, *, timeout_ms: Duration | None = None) -> None:
         """Discard the history before `revision`."""
         request = pb.CompactionRequest(revision=revision)
         deadline = self._core.deadline(timeout_ms)

@@ -8,6 +8,7 @@ from typing import Final
 
 from coord.client.context import ClientContext
 from coord.client.deployments import declarer
+from coord.client.durations import Duration, to_ms
 from coord.client.paging import Pager
 from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
@@ -58,7 +59,7 @@ class Limits:
         budget: LimitBudget | None = None,
         breaker: Breaker | None = None,
         by: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Create or replace a limit. Parts that you omit are removed, but current usage and
         spending stay counted. `slots` caps concurrent use. A budget cannot be combined with slots
@@ -92,7 +93,7 @@ class Limits:
         await self._core.write(SET_LIMIT, build, timeout_ms)
 
     async def set_key_budget(
-        self, name: str, key: str, amount: int | None, *, timeout_ms: int | None = None
+        self, name: str, key: str, amount: int | None, *, timeout_ms: Duration | None = None
     ) -> None:
         """Give one key of a budget its own amount per period. 0 blocks the key, and None restores
         the limit's amount. Spending stays counted. Raises NotFoundError if the limit does not
@@ -109,7 +110,7 @@ class Limits:
 
         await self._core.write(SET_KEY_BUDGET, build, timeout_ms)
 
-    async def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
+    async def delete(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a limit, which unblocks the tasks that name it. Raises NotFoundError
         (LIMIT_NOT_FOUND) if it does not exist."""
 
@@ -121,20 +122,21 @@ class Limits:
     async def pause(
         self,
         name: str,
-        for_ms: int | None = None,
+        for_ms: Duration | None = None,
         *,
         key: str | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Pause a limit for `for_ms`, or until `resume` is called, for at most 366 days. Running
         tasks are not affected. With `key`, pause only that key. Raises NotFoundError if the limit
         does not exist."""
+        for_ms = to_ms(for_ms)
         if for_ms is not None and for_ms < 1:
             raise ValueError(f"for_ms must be 1 or more, not {for_ms}")
         await self._pause(name, LONGEST_PAUSE_MS if for_ms is None else for_ms, key, timeout_ms)
 
     async def resume(
-        self, name: str, *, key: str | None = None, timeout_ms: int | None = None
+        self, name: str, *, key: str | None = None, timeout_ms: Duration | None = None
     ) -> None:
         """Resume a paused limit, or one paused `key`. The limit and its keys are paused and resumed
         independently. Raises NotFoundError if the limit does not exist."""
@@ -147,8 +149,8 @@ class Limits:
         cost: int = 1,
         *,
         use: int = 0,
-        wait_ms: int = 0,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 0,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
         Returns whether they were acquired. They are released by `give_back`, or when the task's
@@ -158,6 +160,7 @@ class Limits:
         Repeating a call with the same number acquires nothing more. Raises NotFoundError
         (LIMIT_NOT_FOUND) if the limit does not exist.
         """
+        wait_ms = to_ms(wait_ms)
 
         def build(header: common_pb2.RequestHeader) -> pb.TakeLimitRequest:
             return pb.TakeLimitRequest(
@@ -182,7 +185,7 @@ class Limits:
         use: int = 0,
         succeeded: bool | None = None,
         charge: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Release what `take` acquired. `succeeded` reports the outcome to the limit's circuit
         breaker: True is a success, False a failure, and None is not counted. `charge` is the amount
@@ -202,7 +205,7 @@ class Limits:
         await self._core.write(RETURN_LIMIT, build, timeout_ms)
 
     async def charge(
-        self, task: ClaimedTask, charges: Charges, *, timeout_ms: int | None = None
+        self, task: ClaimedTask, charges: Charges, *, timeout_ms: Duration | None = None
     ) -> tuple[str, ...]:
         """Report what a task spent under a lease, even if that lease has ended. `agentnode` calls
         this for `ctx.charge`. Repeating a report does not charge twice. Returns the names that were
@@ -219,7 +222,7 @@ class Limits:
         return tuple((await self._core.write(CHARGE, build, timeout_ms)).uncounted)
 
     async def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[LimitInfo]:
         """Return all limits, sorted by name."""
         request = pb.ListLimitsRequest()
@@ -227,7 +230,7 @@ class Limits:
         return await pager.collect(LIST_LIMITS, request, "limits", _limit, after_name="name")
 
     async def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LimitInfo:
         """Return a limit. Raises NotFoundError (LIMIT_NOT_FOUND) if it does not exist."""
         request = pb.ListLimitsRequest(name=name)
@@ -245,7 +248,7 @@ class Limits:
         after: str | None = None,
         blocked: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LimitKey]:
         """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
         that are in use or have recorded state are listed; all others have their full capacity.
@@ -259,14 +262,16 @@ class Limits:
         return found
 
     async def get_key(
-        self, name: str, key: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, key: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LimitKey:
         """Return the state of one key of a limit, even if the key has never been used."""
         request = pb.ListLimitKeysRequest(name=name, key=key)
         reply = await self._core.read(LIST_KEYS, request, timeout_ms, stale=stale)
         return _key(reply.keys[0])
 
-    async def _pause(self, name: str, for_ms: int, key: str | None, timeout_ms: int | None) -> None:
+    async def _pause(
+        self, name: str, for_ms: int, key: str | None, timeout_ms: Duration | None
+    ) -> None:
         def build(header: common_pb2.RequestHeader) -> pb.PauseLimitRequest:
             return pb.PauseLimitRequest(header=header, name=name, for_ms=for_ms, key=key)
 

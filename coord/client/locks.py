@@ -7,7 +7,9 @@ import builtins
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 
+from coord.client.durations import Duration, to_ms
 from coord.client.lost import LostEvent
+from coord.client.paging import Pager
 from coord.client.primitives.fences import Fence
 from coord.client.primitives.grants import LockGrant as LockGrant  # noqa: PLC0414
 from coord.client.primitives.grants import Wanted, not_acquired
@@ -66,10 +68,10 @@ class Locks(Primitive):
         name: str,
         *,
         holder: str | None = None,
-        ttl_ms: int = 0,
-        wait_ms: int = 0,
+        ttl_ms: Duration = 0,
+        wait_ms: Duration = 0,
         shared: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant | None:
         """Acquire a lock, waiting in its first-come, first-served queue for up to `wait_ms`.
         Returns None if the lock is still held by another holder. `timeout_ms` is added to
@@ -83,16 +85,16 @@ class Locks(Primitive):
         A `shared` lock can have many holders, but none alongside an exclusive one. A shared request
         waits behind an earlier exclusive one, so readers cannot starve a writer.
         """
-        wanted = Wanted("lock", name, holder, ttl_ms, permits=int(shared))
-        return await self._grants.acquire(wanted, wait_ms, timeout_ms)
+        wanted = Wanted("lock", name, holder, to_ms(ttl_ms), permits=int(shared))
+        return await self._grants.acquire(wanted, to_ms(wait_ms), timeout_ms)
 
-    async def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    async def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Release a lock. Raises SessionExpiredError or StaleFencingTokenError if it was already
         lost."""
         await self._grants.release(grant, timeout_ms=timeout_ms)
 
     async def release_by_token(
-        self, name: str, fencing_token: int, *, timeout_ms: int | None = None
+        self, name: str, fencing_token: int, *, timeout_ms: Duration | None = None
     ) -> None:
         """Release a lock by its fencing token, for example one that another process acquired. This
         also works for a semaphore, an election and a group. The holder is notified."""
@@ -102,7 +104,7 @@ class Locks(Primitive):
 
         await self._core.write(RELEASE_LOCK, build, timeout_ms)
 
-    async def refresh(self, grant: LockGrant, *, timeout_ms: int | None = None) -> int:
+    async def refresh(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> int:
         """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the
         cluster rejects the refresh."""
         return await self._grants.refresh(grant, timeout_ms=timeout_ms)
@@ -110,31 +112,26 @@ class Locks(Primitive):
     async def waiters(
         self,
         name: str,
-        limit: int = 1_000,
+        limit: int | None = None,
         after: int = 0,
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockWaiter]:
         """Return up to `limit` waiters of a lock in queue order, starting after the ticket
         `after`."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[LockWaiter] = []
-        while True:
-            request = pb.GetLockRequest(
-                name=name,
-                max_waiters=limit - len(found),
-                after_ticket=found[-1].ticket if found else after,
-            )
-            reply = await self._core.ask(GET_LOCK, request, deadline, stale)
-            found += waiters_of(reply.lock)
-            if not reply.more_waiters or not reply.lock.waiters or len(found) >= limit:
-                return found
+        pages = Pager(self._core, timeout_ms, limit or None, stale).pages(
+            GET_LOCK,
+            pb.GetLockRequest(name=name, after_ticket=after),
+            "lock.waiters",
+            more="more_waiters",
+            size="max_waiters",
+            after_ticket="ticket",
+        )
+        return [one async for reply in pages for one in waiters_of(reply.lock)]
 
     async def explain(
-        self, name: str, *, kind: str = "lock", timeout_ms: int | None = None
+        self, name: str, *, kind: str = "lock", timeout_ms: Duration | None = None
     ) -> LockExplanation:
         """Return who blocks the waiters of a lock, and any deadlock cycle that they are part of or
         wait behind. `kind` can also be "semaphore" or "election"."""
@@ -152,10 +149,10 @@ class Locks(Primitive):
         name: str,
         *,
         holder: str | None = None,
-        ttl_ms: int = 0,
-        wait_ms: int = 30_000,
+        ttl_ms: Duration = 0,
+        wait_ms: Duration = 30_000,
         shared: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncIterator[LockGrant]:
         """Hold a lock for the duration of an `async with` block. With `ttl_ms`, the client
         refreshes the lock automatically. Raises LockNotAcquiredError if it cannot be acquired
@@ -165,10 +162,11 @@ class Locks(Primitive):
         `grant.fencing_token` to the protected resource. The lock is released on exit, including on
         cancellation.
         """
+        wait_ms = to_ms(wait_ms)
         grant = await self.acquire(
             name,
             holder=holder,
-            ttl_ms=ttl_ms,
+            ttl_ms=to_ms(ttl_ms),
             wait_ms=wait_ms,
             shared=shared,
             timeout_ms=timeout_ms,
@@ -184,10 +182,10 @@ class Locks(Primitive):
         names: Iterable[str],
         *,
         holder: str | None = None,
-        ttl_ms: int = 0,
-        wait_ms: int = 30_000,
+        ttl_ms: Duration = 0,
+        wait_ms: Duration = 30_000,
         shared: bool | Collection[str] = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncIterator[LockSet]:
         """Hold several locks for the duration of an `async with` block. They are acquired in the
         order of their names, so callers of this method cannot deadlock each other.
@@ -195,6 +193,7 @@ class Locks(Primitive):
         `shared` is True for all locks, or lists those to share. If they are not all acquired within
         `wait_ms`, the others are released and LockNotAcquiredError is raised.
         """
+        wait_ms = to_ms(wait_ms)
         if isinstance(names, str) or isinstance(shared, str):
             raise TypeError("pass a list of lock names, not a single string")
         ordered = sorted(set(names))
@@ -207,7 +206,7 @@ class Locks(Primitive):
         grants: dict[str, LockGrant] = {}
         async with contextlib.AsyncExitStack() as stack:
             for name in ordered:
-                wanted = Wanted("lock", name, holder, ttl_ms, permits=int(name in readers))
+                wanted = Wanted("lock", name, holder, to_ms(ttl_ms), permits=int(name in readers))
                 left_ms = wait.remaining_ms if wait else 0
                 grant = await self._grants.acquire(wanted, left_ms, timeout_ms)
                 if grant is None:

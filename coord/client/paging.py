@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Callable
 from operator import attrgetter
 from typing import Any, Final, TypeVar
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod, Rep, Req
@@ -71,7 +70,7 @@ class Pager:
         while (left := PAGE_ROWS if self._limit is None else self._limit - self._count) > 0:
             setattr(request, size, min(left, PAGE_ROWS))
             reply = await self._core.ask(method, request, deadline, self._stale)
-            page, received_s = attrgetter(rows)(reply), clock.now_s()
+            page, left_ms = attrgetter(rows)(reply), max(1, deadline.remaining_ms)
             self._count += len(page)
             yield reply
             last = reply if more in cursor.values() else page[-1] if page else None
@@ -79,10 +78,10 @@ class Pager:
                 return
             for field, source in cursor.items():
                 setattr(request, field, attrgetter(source)(last))
-            if self._per_page:
-                deadline = self._core.deadline(self._timeout_ms)
-            else:
-                deadline.at_s += clock.now_s() - received_s  # downloads have their own timeout
+            # The time between pages does not count: downloads have their own timeout.
+            whole_ms = deadline.timeout_ms
+            deadline = self._core.deadline(whole_ms if self._per_page else left_ms)
+            deadline.timeout_ms = whole_ms  # for error messages
 
     def discount(self, rows: int) -> None:
         """Do not count rows toward the limit that were deleted while the caller loaded them."""

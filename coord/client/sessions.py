@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.session import CLOSE_SESSION, KEEP_ALIVE
 from coord.client.transport.channel import ClientMethod
@@ -30,7 +31,7 @@ class Sessions:
         after: int = 0,
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[SessionInfo]:
         """Return up to `limit` sessions sorted by ID, starting after the ID `after`. `kind` filters
         them to "client" or "worker"."""
@@ -40,13 +41,13 @@ class Sessions:
             LIST_SESSIONS, request, "sessions", _info, after_session_id="session_id"
         )
 
-    async def keep_alive(self, session_id: int, *, timeout_ms: int | None = None) -> int:
+    async def keep_alive(self, session_id: int, *, timeout_ms: Duration | None = None) -> int:
         """Restart the TTL of any session, and return the TTL. A client renews its own session
         automatically. Raises SessionExpiredError if the session has ended."""
         request = pb.KeepAliveRequest(session_id=session_id)
         return (await self._core.read(KEEP_ALIVE, request, timeout_ms)).ttl_ms
 
-    async def close(self, session_id: int, *, timeout_ms: int | None = None) -> None:
+    async def close(self, session_id: int, *, timeout_ms: Duration | None = None) -> None:
         """Close any session immediately, such as a stuck worker's. Its locks are released and its
         tasks are requeued. Raises SessionExpiredError if the session has already ended."""
         await self._core.read(

@@ -7,6 +7,7 @@ import builtins
 from collections.abc import Mapping, Sequence
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.offers import SET_WORKER, WorkerOffer
 from coord.client.paging import Pager
 from coord.client.scheduling_types import (
@@ -47,7 +48,7 @@ class Workers:
         resources: Mapping[str, int] | None = None,
         slots: int | None = None,
         version: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Declare this client's capabilities as a worker, replacing any earlier offer: the task
         `types` that it handles (default: all), its `labels`, and its `resources` in whole units.
@@ -72,17 +73,17 @@ class Workers:
                 continue
             return
 
-    async def drain(self, session_id: int, *, timeout_ms: int | None = None) -> None:
+    async def drain(self, session_id: int, *, timeout_ms: Duration | None = None) -> None:
         """Stop assigning tasks to a worker. It keeps the tasks that it holds. Raises
         SessionExpiredError if the worker does not exist."""
         await self._drain(session_id, True, timeout_ms)
 
-    async def resume(self, session_id: int, *, timeout_ms: int | None = None) -> None:
+    async def resume(self, session_id: int, *, timeout_ms: Duration | None = None) -> None:
         """Resume assigning tasks to a drained worker."""
         await self._drain(session_id, False, timeout_ms)
 
     async def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[WorkerInfo]:
         """Return all workers, sorted by session ID."""
         request = pb.ListWorkersRequest()
@@ -92,7 +93,7 @@ class Workers:
         )
 
     async def explain(
-        self, session_id: int, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, session_id: int, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> WorkerExplanation:
         """Explain why a worker receives no tasks, by listing what blocks the ready tasks in each of
         its queues."""
@@ -107,7 +108,7 @@ class Workers:
             task_ids=tuple(reply.task_ids),
         )
 
-    async def _drain(self, session_id: int, draining: bool, timeout_ms: int | None) -> None:
+    async def _drain(self, session_id: int, draining: bool, timeout_ms: Duration | None) -> None:
         """Make the call outside of the client's session. It may be repeated, and SESSION_NOT_FOUND
         is then about the worker."""
         request = pb.DrainWorkerRequest(session_id=session_id, draining=draining)

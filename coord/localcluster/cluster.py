@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from coord.durations import Duration, to_ms
 from coord.localcluster import launch, members, probe, state, web
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.ports import require_free
@@ -183,8 +184,9 @@ class LocalCluster:
         leaders = [node for node in self.status() if node.role == "leader"]
         return max(leaders, key=lambda node: node.term).node_id if leaders else None
 
-    def wait_for_leader(self, timeout_ms: int = READY_TIMEOUT_MS) -> str:
+    def wait_for_leader(self, timeout_ms: Duration = READY_TIMEOUT_MS) -> str:
         """Return the leader, as soon as there is one that answers."""
+        timeout_ms = to_ms(timeout_ms)
         deadline = time.monotonic() + timeout_ms / 1000
         while (leader := self.leader()) is None:
             if time.monotonic() >= deadline:
@@ -194,7 +196,7 @@ class LocalCluster:
 
     # ---- the whole cluster
 
-    def up(self, timeout_ms: int = READY_TIMEOUT_MS) -> list[str]:
+    def up(self, timeout_ms: Duration = READY_TIMEOUT_MS) -> list[str]:
         """Create the cluster if there is none, start every node that is down, and return when a
         leader serves. The result is the nodes that were started: none when all were running
         already."""
@@ -207,15 +209,17 @@ class LocalCluster:
             down = [
                 node.node_id for node in cluster.nodes if node.node_id not in self._alive(cluster)
             ]
-            self._start(cluster, down, timeout_ms)
+            self._start(cluster, down, to_ms(timeout_ms))
             return down
 
-    def start_web(self, timeout_ms: int = READY_TIMEOUT_MS) -> None:
+    def start_web(self, timeout_ms: Duration = READY_TIMEOUT_MS) -> None:
         """Start `coord web` unless it is running. It stops with `down`."""
         with self._changing():
             cluster = self._load()
             if not web.running(cluster):
-                cluster.web = web.start(cluster, self.directory, self.credentials_file, timeout_ms)
+                cluster.web = web.start(
+                    cluster, self.directory, self.credentials_file, to_ms(timeout_ms)
+                )
                 state.save(self._state_file, cluster)
 
     def prepare_data(self, cluster_id: str, fill: Callable[[Path, str, bool], object]) -> None:
@@ -247,7 +251,7 @@ class LocalCluster:
                     self._wipe(cluster)
                 raise
 
-    def down(self, grace_ms: int = STOP_GRACE_MS, *, wipe: bool = False) -> list[str]:
+    def down(self, grace_ms: Duration = STOP_GRACE_MS, *, wipe: bool = False) -> list[str]:
         """Stop all nodes with SIGTERM, and with SIGKILL after `grace_ms`. No process is left.
         Returns the nodes that were running. `wipe` also removes the directory."""
         if not self.exists:
@@ -255,7 +259,7 @@ class LocalCluster:
         with state.exclusive(self._lock_file):
             cluster = self._load()
             alive = self._alive(cluster)
-            terminate([*alive.values(), *web.running(cluster)], grace_ms)
+            terminate([*alive.values(), *web.running(cluster)], to_ms(grace_ms))
             cluster.processes.clear()
             state.save(self._state_file, cluster)
             if wipe:
@@ -269,10 +273,10 @@ class LocalCluster:
         with self._changing():
             kill([self._running(node_id)])
 
-    def stop(self, node_id: str, grace_ms: int = STOP_GRACE_MS) -> None:
+    def stop(self, node_id: str, grace_ms: Duration = STOP_GRACE_MS) -> None:
         """Stop the node with SIGTERM, which is an orderly end, or with SIGKILL after `grace_ms`."""
         with self._changing():
-            terminate([self._running(node_id)], grace_ms)
+            terminate([self._running(node_id)], to_ms(grace_ms))
 
     def pause(self, node_id: str) -> None:
         """Pause the node with SIGSTOP: it stands still, and keeps its connections."""
@@ -282,7 +286,9 @@ class LocalCluster:
         """Resume the node with SIGCONT."""
         self._set_paused(node_id, paused=False)
 
-    def start(self, node_id: str | None = None, timeout_ms: int = READY_TIMEOUT_MS) -> list[str]:
+    def start(
+        self, node_id: str | None = None, timeout_ms: Duration = READY_TIMEOUT_MS
+    ) -> list[str]:
         """Start one node, or all that are down. Return when they answer and, if a majority is
         running, a leader serves. The result is the nodes that were started."""
         with self._changing():
@@ -292,20 +298,20 @@ class LocalCluster:
             for name in wanted:
                 self._node(cluster, name)
             down = [name for name in wanted if name not in alive]
-            self._start(cluster, down, timeout_ms)
+            self._start(cluster, down, to_ms(timeout_ms))
             return down
 
-    def restart(self, node_id: str | None = None, timeout_ms: int = READY_TIMEOUT_MS) -> None:
+    def restart(self, node_id: str | None = None, timeout_ms: Duration = READY_TIMEOUT_MS) -> None:
         """Stop and start one node, or all of them one after another. A node that is down is only
         started."""
         for name in [node_id] if node_id else self.node_ids:
             if name in self.pids:
                 self.stop(name)
-            self.start(name, timeout_ms)
+            self.start(name, to_ms(timeout_ms))
 
     # ---- members
 
-    def add(self, timeout_ms: int = READY_TIMEOUT_MS) -> str:
+    def add(self, timeout_ms: Duration = READY_TIMEOUT_MS) -> str:
         """Start one more node, and return its id when it has caught up and votes."""
         with self._changing():
             cluster = self._load()
@@ -316,29 +322,29 @@ class LocalCluster:
             cluster.processes[node.node_id] = process = self._launch(cluster, node)
             state.save(self._state_file, cluster)
             try:
-                members.join(before, node, self._access(cluster), timeout_ms)
+                members.join(before, node, self._access(cluster), to_ms(timeout_ms))
             except BaseException:
                 kill([process])
                 self._forget(cluster, node)
                 raise
             return node.node_id
 
-    def remove(self, node_id: str, timeout_ms: int = READY_TIMEOUT_MS) -> None:
+    def remove(self, node_id: str, timeout_ms: Duration = READY_TIMEOUT_MS) -> None:
         """Remove a node from the cluster, whether it is up or down. Its process ends, and its
         folder is deleted."""
         with self._changing():
             cluster = self._load()
             node = self._node(cluster, node_id)
             addresses = [other.client_address for other in cluster.nodes]
-            members.leave(addresses, node_id, self._access(cluster), timeout_ms)
+            members.leave(addresses, node_id, self._access(cluster), to_ms(timeout_ms))
             process = self._alive(cluster).get(node_id)
             if process is not None:
                 terminate([process], STOP_GRACE_MS)
             self._forget(cluster, node)
 
-    def wait_ready(self, timeout_ms: int = READY_TIMEOUT_MS) -> None:
+    def wait_ready(self, timeout_ms: Duration = READY_TIMEOUT_MS) -> None:
         """Return when every running node answers and, if they are a majority, a leader serves."""
-        self._wait_ready(self._load(), time.monotonic() + timeout_ms / 1000)
+        self._wait_ready(self._load(), time.monotonic() + to_ms(timeout_ms) / 1000)
 
     # ---- inside
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 import structlog
 
 from coord.core.base.request import Event
+from coord.durations import backoff
 from coord.history.history import History
 from coord.history.store import Store
 from coord.replication.host.replicator import PySyncObjReplicator
@@ -88,7 +89,7 @@ class Wiper(Part):
                 attempted = settings.wipe_values
                 await self._attempt(attempted, all_files=settings.wipe_files > self._prepared)
                 rest_until = now() + max(pause_s, _REST * (now() - began))
-                pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+                pause_s = backoff(pause_s, _MAX_PAUSE_S)
             else:
                 self._ordered.clear()
                 with suppress(TimeoutError):

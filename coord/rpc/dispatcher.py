@@ -17,6 +17,7 @@ import structlog
 from google.protobuf.message import Message
 
 from coord.core.base.access import Needs
+from coord.durations import backoff
 from coord.ratelimit import LogLimiter, Rates
 from coord.replication.port import (
     NotLeaderError,
@@ -320,7 +321,7 @@ class Dispatcher(grpc.GenericRpcHandler):
             if now >= give_up_at or self._closing:
                 raise problem
             await leadership.wait_for_change(min(pause_s, give_up_at - now))
-            pause_s = min(2 * pause_s, _MAX_LOOK_AGAIN_S)
+            pause_s = backoff(pause_s, _MAX_LOOK_AGAIN_S)
 
     async def _hand_on(self, method: Method, call: Call, address: str) -> bytes:
         if method.relay is not None:

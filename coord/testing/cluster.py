@@ -23,6 +23,7 @@ from coord.channels import served_in_process
 from coord.client import Client, Credentials
 from coord.client.transport.stand_in import StandIn, standing_in
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.durations import to_seconds
 from coord.replication.host.local import LocalReplicator
 from coord.replication.port import Role
 from coord.rpc.server import RpcServer, ServerSettings
@@ -158,15 +159,20 @@ class LocalCluster:
         return Workers(fleet)
 
     async def advance(
-        self, seconds: float = 0, *, minutes: float = 0, hours: float = 0, days: float = 0
+        self,
+        seconds: float | timedelta = 0,
+        *,
+        minutes: float = 0,
+        hours: float = 0,
+        days: float = 0,
     ) -> None:
         """Advance virtual time. Everything that falls due runs in order before this returns."""
-        if seconds > _MOST_SECONDS:
+        if not isinstance(seconds, timedelta) and seconds > _MOST_SECONDS:
             raise ValueError(
                 f"advance({seconds}) is {seconds / 86400:.0f} days: it takes seconds, not "
                 "milliseconds; for long periods, write advance(days=3)"
             )
-        time = timedelta(seconds=seconds, minutes=minutes, hours=hours, days=days)
+        time = timedelta(seconds=to_seconds(seconds), minutes=minutes, hours=hours, days=days)
         if time < timedelta():
             raise ValueError(f"time can only move forward, not by {time.total_seconds()} seconds")
         await self._time.sleep_until(self._time.now_ms + round(time.total_seconds() * 1_000))
@@ -193,7 +199,7 @@ class LocalCluster:
         different outcomes, than in an earlier run. `crash_everywhere` calls this automatically."""
         self._replays.check()
 
-    async def lose_leader(self, seconds: float = 1) -> None:
+    async def lose_leader(self, seconds: float | timedelta = 1) -> None:
         """Leave the cluster without a leader for `seconds`, as during a failover."""
         self._replicator.set_role(Role.FOLLOWER)
         try:

@@ -21,6 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Any, Literal, Protocol, Self, TypeVar
 
+from coord.durations import Duration
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle, depth_with, needed_by
 from coord.workflow.canonical import in_order
@@ -415,7 +416,7 @@ class WorkflowBuilder:
         """Add a node that waits for the first of `signals`, or for all of them with `all=True`."""
         return self.add(NodeBuilder(name, {"wait": {"signals": [*signals], **options}}))
 
-    def sleep(self, name: str, sleep_ms: int) -> NodeBuilder:
+    def sleep(self, name: str, sleep_ms: Duration) -> NodeBuilder:
         """Add a timer node."""
         return self.add(NodeBuilder(name, {"sleep_ms": sleep_ms}))
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, create_model
 from pydantic_core import PydanticCustomError
 
+from coord.durations import to_ms
 from coord.task_options.option import Option
 from coord.task_options.table import OPTIONS
 from coord.workflow.problems import shown
@@ -138,8 +139,9 @@ def _digest(value: str) -> str:
 
 Text = Annotated[str, AfterValidator(_text)]
 Name = Annotated[str, AfterValidator(_name)]
-Duration = Annotated[int, AfterValidator(_within(0, MAX_DURATION_MS))]
-Wait = Annotated[int, AfterValidator(_within(1, MAX_DURATION_MS))]
+Milliseconds = Annotated[int, BeforeValidator(to_ms)]
+Duration = Annotated[Milliseconds, AfterValidator(_within(0, MAX_DURATION_MS))]
+Wait = Annotated[Milliseconds, AfterValidator(_within(1, MAX_DURATION_MS))]
 Permille = Annotated[int, AfterValidator(_within(0, 1_000))]
 Hint = Annotated[int, AfterValidator(_within(0, _MAX_COUNT))]
 Amount = Annotated[int, AfterValidator(_within(1, _MAX_AMOUNT))]
@@ -178,7 +180,8 @@ def _task_field(option: Option) -> tuple[Any, Any]:
     if option.type == "amounts":
         return Annotated[dict[Name, Amount], at_most], {}
     also = "0 (the default) or " if option.min > 0 else ""
-    return Annotated[int, AfterValidator(_within(option.min, option.max, also))], 0
+    number = Milliseconds if option.type == "duration" else int
+    return Annotated[number, AfterValidator(_within(option.min, option.max, also))], 0
 
 
 _TASK_FIELDS: Final[dict[str, Any]] = {

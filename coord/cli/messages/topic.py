@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from coord.cli.amounts import period_text, size_bytes
+from coord.cli.amounts import size_bytes
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.messages.views import (
     LARGEST,
@@ -25,6 +25,7 @@ from coord.cli.output import Column, byte_count, bytes_cell, duration, note, pai
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import payload_argument
 from coord.client import Client, SubscriptionInfo, TopicInfo, TopicSettings
+from coord.durations import period_text
 from coord.terminal.options import whole
 from coord.terminal.text import counted, gist
 

@@ -8,13 +8,14 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.cli.amounts import AMOUNT, bound_ms, period_ms, period_text, size_bytes
+from coord.cli.amounts import AMOUNT, bound_ms, period_ms, size_bytes
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.history_views import RUN_ROW, note_gaps, run_row, show_run
 from coord.client import HistoryStatus
+from coord.durations import period_text
 from coord.terminal.options import whole
 
 app = group("history", "Finished tasks and workflows: search, inspect and erase.")

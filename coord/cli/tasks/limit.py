@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.cli.amounts import AMOUNT, period_ms, period_text, rate, unix_ms
+from coord.cli.amounts import AMOUNT, period_ms, rate, unix_ms
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
@@ -26,6 +26,7 @@ from coord.client import (
     Rate,
 )
 from coord.client.limits import LONGEST_PAUSE_MS
+from coord.durations import period_text
 from coord.terminal.options import whole
 from coord.terminal.text import duration
 

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import typer
 
-from coord.cli.amounts import bound_ms, period_ms, period_text
+from coord.cli.amounts import bound_ms, period_ms
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, bytes_cell, bytes_json, utc_time
 from coord.cli.remote import Remote, group, remote
@@ -24,6 +24,7 @@ from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.cli.workflows.options import AttributesOption
 from coord.client import Client, PermissionDeniedError, Schedule, TaskOptions, TaskSpec
+from coord.durations import period_text
 
 _COLUMNS: Final = (
     "name",

@@ -19,6 +19,7 @@ from coord.client.blobs.transfer import (
     upload,
 )
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.transport.errors import FailedPreconditionError
 from coord.pb import blob_pb2 as pb
@@ -38,7 +39,9 @@ class Blobs:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
 
-    async def put(self, name: str, data: BlobSource, *, timeout_ms: int | None = None) -> BlobInfo:
+    async def put(
+        self, name: str, data: BlobSource, *, timeout_ms: Duration | None = None
+    ) -> BlobInfo:
         """Store a blob, replacing any blob of this name atomically once all data has arrived.
 
         `data` is bytes, a `pathlib.Path`, a binary file, or an iterable or async iterable of bytes.
@@ -49,7 +52,12 @@ class Blobs:
         return BlobInfo(name, size, reply.upload, reply.written_unix_ms)
 
     async def get(
-        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+        self,
+        name: str,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: Duration | None = None,
     ) -> bytes:
         """Return a whole blob. Raises NotFoundError (BLOB_NOT_FOUND) if it does not exist. Use
         `stream` or `download` to read it with bounded memory."""
@@ -63,7 +71,12 @@ class Blobs:
         return await download_whole(self._core, name, owner, timeout_ms)
 
     async def stream(
-        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+        self,
+        name: str,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[bytes]:
         """Yield a blob in chunks. If it is replaced during the read, the stream raises
         FailedPreconditionError (BLOB_CHANGED), and if it is deleted, NotFoundError."""
@@ -79,7 +92,7 @@ class Blobs:
         *,
         task_id: str = "",
         workflow_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Write a blob to a path or a binary file, and return its size. A path is replaced only
         once the whole blob has arrived. Raises the same errors as `stream`."""
@@ -95,7 +108,7 @@ class Blobs:
         workflow_id: str = "",
         owned: bool = False,
         limit: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[BlobInfo]:
         """Return the named blobs with a prefix, sorted by name, up to `limit` (default: all).
 
@@ -109,7 +122,12 @@ class Blobs:
         return await pager.collect(LIST_BLOBS, request, "blobs", _info, more="next", after="next")
 
     async def delete(
-        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+        self,
+        name: str,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Delete a blob, and return whether it existed. A large value can be deleted only after its
         task or workflow has finished; reading it then raises NotFoundError."""
@@ -129,7 +147,7 @@ class Blobs:
         definition: str = "",
         task_id: str = "",
         topic: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bytes:
         """Upload a value of up to 64 MiB, and return a short pointer to pass in its place. The SDK
         does this for you. A value of up to 1 MiB is returned unchanged.
@@ -142,7 +160,7 @@ class Blobs:
         target = {"queue": queue, "definition": definition, "task_id": task_id, "topic": topic}
         return await upload_value(self._core, data, timeout_ms, **target)
 
-    async def discard_value(self, pointer: bytes, *, timeout_ms: int | None = None) -> bool:
+    async def discard_value(self, pointer: bytes, *, timeout_ms: Duration | None = None) -> bool:
         """Free a result of `upload_value` that you will not use, for example after a rejected
         submit. Otherwise it counts against the quotas until it expires. Returns whether the upload
         still existed."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from coord.client.blobs.transfer import Owner, download_whole, upload
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.journal_types import JournalEntry
 from coord.client.tasks.convert import task_from
 from coord.client.tasks.methods import GET_TASK
@@ -38,7 +39,7 @@ def too_large(what: str, size: int) -> str:
 
 
 async def upload_value(
-    core: ClientContext, data: bytes, timeout_ms: int | None, **target: str
+    core: ClientContext, data: bytes, timeout_ms: Duration | None, **target: str
 ) -> bytes:
     """Return a value as a request can carry it: itself, or a pointer to its upload."""
     if len(data) <= MAX_INLINE_BYTES:
@@ -59,7 +60,9 @@ async def upload_value(
     )
 
 
-async def resolved(core: ClientContext, data: bytes, owner: Owner, timeout_ms: int | None) -> bytes:
+async def resolved(
+    core: ClientContext, data: bytes, owner: Owner, timeout_ms: Duration | None
+) -> bytes:
     """Return a value of a workflow, which may contain any number of pointers and picks."""
     if MARK not in data:
         return data
@@ -84,7 +87,7 @@ def has_pointers(task: Task) -> bool:
 
 
 async def whole_task(
-    core: ClientContext, task: Task, timeout_ms: int | None, *, omit: bool = False
+    core: ClientContext, task: Task, timeout_ms: Duration | None, *, omit: bool = False
 ) -> Task:
     """Return a task with its large payload and result, or with notes in their place."""
 
@@ -106,7 +109,9 @@ async def whole_task(
     return replace(task, spec=replace(task.spec, payload=payload), result=await whole(task.result))
 
 
-async def whole_tasks(core: ClientContext, tasks: list[Task], timeout_ms: int | None) -> list[Task]:
+async def whole_tasks(
+    core: ClientContext, tasks: list[Task], timeout_ms: Duration | None
+) -> list[Task]:
     """Do the same as `whole_task` for several tasks."""
     return [
         await whole_task(core, task, timeout_ms) if has_pointers(task) else task for task in tasks
@@ -114,7 +119,7 @@ async def whole_tasks(core: ClientContext, tasks: list[Task], timeout_ms: int | 
 
 
 async def still_there(
-    core: ClientContext, tasks: list[Task], timeout_ms: int | None, *, omit: bool
+    core: ClientContext, tasks: list[Task], timeout_ms: Duration | None, *, omit: bool
 ) -> list[Task]:
     """Do the same for the tasks of a listing, without those that have been purged since."""
     found = []
@@ -128,7 +133,7 @@ async def still_there(
 
 
 async def whole_workflow(
-    core: ClientContext, workflow: Workflow, timeout_ms: int | None, *, omit: bool = False
+    core: ClientContext, workflow: Workflow, timeout_ms: Duration | None, *, omit: bool = False
 ) -> Workflow:
     """Return a workflow with its large input and result, or with notes in their place."""
 
@@ -143,7 +148,12 @@ async def whole_workflow(
 
 
 async def whole_entry(
-    core: ClientContext, entry: JournalEntry, owner: Owner, timeout_ms: int | None, *, omit: bool
+    core: ClientContext,
+    entry: JournalEntry,
+    owner: Owner,
+    timeout_ms: Duration | None,
+    *,
+    omit: bool,
 ) -> JournalEntry:
     """Return a journal entry whose outcome is a pointer with the value, or a note, instead."""
     outcome = TOO_LARGE_TO_SHOW if omit else await resolved(core, entry.outcome, owner, timeout_ms)

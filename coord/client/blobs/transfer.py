@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from coord.client.blobs.chunks import BlobSource, chunks_of, known_size
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
@@ -64,7 +65,7 @@ class Uploaded(NamedTuple):
 
 
 async def upload(
-    core: ClientContext, source: BlobSource, timeout_ms: int | None, **target: Any
+    core: ClientContext, source: BlobSource, timeout_ms: Duration | None, **target: Any
 ) -> Uploaded:
     """Send the chunks one at a time, so that other requests are never far behind. `target` is one
     field of coord.v1.WriteBlobRequest."""
@@ -87,7 +88,7 @@ async def upload(
 
 
 async def _write(
-    core: ClientContext, fields: dict[str, Any], timeout_ms: int | None, is_visible: bool
+    core: ClientContext, fields: dict[str, Any], timeout_ms: Duration | None, is_visible: bool
 ) -> pb.WriteBlobResponse:
     method = _WRITE_SMALL if len(fields["data"]) <= _SMALL_BYTES else WRITE_BLOB
     try:
@@ -123,7 +124,7 @@ def _check_size(size: int) -> None:
 
 
 async def download(
-    core: ClientContext, name: str, owner: Owner, timeout_ms: int | None
+    core: ClientContext, name: str, owner: Owner, timeout_ms: Duration | None
 ) -> AsyncGenerator[bytes]:
     """Yield all chunks of one version of a blob, or raise CoordError."""
 
@@ -154,7 +155,7 @@ async def download(
 
 
 async def download_whole(
-    core: ClientContext, name: str, owner: Owner, timeout_ms: int | None
+    core: ClientContext, name: str, owner: Owner, timeout_ms: Duration | None
 ) -> bytes:
     """Return the bytes of a blob."""
     async with aclosing(download(core, name, owner, timeout_ms)) as chunks:

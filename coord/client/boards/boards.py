@@ -137,12 +137,12 @@ class Boards:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
 
-    def named(self, name: str, *, timeout_ms: int | None = None) -> Board:
+    def named(self, name: str, *, timeout_ms: Duration | None = None) -> Board:
         """Return the board with a name, such as that of a conversation. It keeps its keys until
         they are deleted. `timeout_ms` limits each request of the board."""
         return Board(BoardRequests(self._core, name, "", timeout_ms))
 
-    def of_workflow(self, workflow_id: str, *, timeout_ms: int | None = None) -> Board:
+    def of_workflow(self, workflow_id: str, *, timeout_ms: Duration | None = None) -> Board:
         """Return the board of a workflow. Its methods raise NotFoundError if the workflow does not
         exist or was purged. `timeout_ms` limits each request of the board."""
         return Board(BoardRequests(self._core, "", workflow_id, timeout_ms))
@@ -153,7 +153,7 @@ class Boards:
         *,
         after: str = "",
         limit: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[BoardInfo]:
         """Return the named boards with a prefix, sorted by name, starting after the name `after`
         and up to `limit` (default: all)."""

@@ -14,6 +14,7 @@ from coord.client.blobs.transfer import DELETE_BLOB
 from coord.client.boards.types import BoardAuthor, BoardEntry
 from coord.client.boards.values import check_text
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.journal import call_message, recorded_entry
 from coord.client.journal_types import JournalCall, JournalEntry
 from coord.client.paging import Pager
@@ -81,7 +82,7 @@ class BoardRequests:
     core: ClientContext
     board: str
     workflow_id: str
-    timeout_ms: int | None = None
+    timeout_ms: Duration | None = None
     task_id: str = ""
     fencing_token: int = 0
 

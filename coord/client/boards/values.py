@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from coord.client.boards.types import BoardEntry
 from coord.client.serializer.annotations import annotation_of
+from coord.durations import backoff
 
 _PAUSE_S: Final = (0.002, 0.25)
 _SCALARS: Final = (str, bytes, int, float, NoneType)  # which no function can change in place
@@ -92,11 +93,10 @@ class Update:
 
     def pause_s(self) -> float:
         """Return how long to wait before the next try. Writers that have collided spread out."""
-        least_s, most_s = _PAUSE_S
         self._tries += 1
         if self._tries == 1:
             return 0
-        return random.uniform(0, min(least_s * 2 ** min(self._tries, 10), most_s))
+        return random.uniform(0, backoff(*_PAUSE_S, self._tries))
 
     def apply(self, old: BoardEntry) -> bytes:
         """Return the value to store in place of a stored entry."""

@@ -16,6 +16,7 @@ from coord.client.bulk.types import (
     WorkflowFilter,
 )
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
 from coord.client.types import TaskState
 from coord.client.workflow_types import WorkflowState
@@ -54,7 +55,7 @@ class Bulk:
         *,
         revision: int = 0,
         priority: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> BulkPlan:
         """Count what an action would change, and return a plan for `run`. Nothing is changed.
         PRIORITIZE applies only to tasks, and requires their new `priority`.
@@ -79,7 +80,7 @@ class Bulk:
             request.revision, request.after = page.revision, page.next
 
     async def run(
-        self, plan: BulkPlan, *, reason: str = "", timeout_ms: int | None = None
+        self, plan: BulkPlan, *, reason: str = "", timeout_ms: Duration | None = None
     ) -> BulkProgress:
         """Apply a plan to everything that still matches it, oldest first, and return the totals.
         `reason` is recorded with cancellations, and with the retries of workflows.
@@ -92,7 +93,7 @@ class Bulk:
         return last
 
     async def run_batches(
-        self, plan: BulkPlan, *, reason: str = "", timeout_ms: int | None = None
+        self, plan: BulkPlan, *, reason: str = "", timeout_ms: Duration | None = None
     ) -> AsyncGenerator[BulkProgress]:
         """Like `run`, but yield the totals after each batch. The last ones are `finished`. The
         action stops if you stop iterating."""
@@ -131,7 +132,7 @@ class Bulk:
         ids: Sequence[str],
         reason: str,
         unchanged_since: int,
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> pb.BulkApplyResponse:
         shared: Any = {
             "action": search.action,

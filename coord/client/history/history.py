@@ -65,7 +65,7 @@ class History:
         limit: int = 100,
         before: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RunPage:
         """Return up to `limit` runs that match every given filter, newest first.
 
@@ -103,7 +103,7 @@ class History:
         kind: str = "",
         omit_values: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RunDetails:
         """Return a finished task or workflow with everything that was recorded of it. `kind` is
         needed only for a workflow whose ID is also that of a task. `omit_values` leaves out the
@@ -125,7 +125,7 @@ class History:
                 raise no_task from None
 
     async def attempts(
-        self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, task_id: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[RunAttempt]:
         """Return the attempts of a task so far, whether or not it has finished. The last one may
         have the outcome "running". The list is empty for an unknown task."""
@@ -133,7 +133,7 @@ class History:
         return attempts_from(await self._pages(request, stale, timeout_ms))
 
     async def status(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> HistoryStatus:
         """Return the settings, and the size and gaps of the answering node's history."""
         request = pb.HistoryStatusRequest()
@@ -156,7 +156,7 @@ class History:
         enabled: bool | None = None,
         retention_ms: Duration | None = None,
         budget_bytes: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Change the settings of the whole cluster; None keeps a setting. The budget is the disk
         space on each node. Disabling stops the recording and keeps what was recorded."""
@@ -171,7 +171,9 @@ class History:
 
         await self._core.write(CONFIGURE_HISTORY, build, timeout_ms)
 
-    async def set_queue(self, queue: str, *, enabled: bool, timeout_ms: int | None = None) -> None:
+    async def set_queue(
+        self, queue: str, *, enabled: bool, timeout_ms: Duration | None = None
+    ) -> None:
         """Stop or resume recording the tasks of a queue, and the workflows that use it. The queue
         need not exist yet."""
 
@@ -180,7 +182,9 @@ class History:
 
         await self._core.write(SET_QUEUE_HISTORY, build, timeout_ms)
 
-    async def erase(self, run_id: str, *, kind: str = "", timeout_ms: int | None = None) -> bool:
+    async def erase(
+        self, run_id: str, *, kind: str = "", timeout_ms: Duration | None = None
+    ) -> bool:
         """Erase what every node has recorded of a task, or of a workflow with its tasks and child
         workflows. Return False if the leader's history has no such finished run. It is then erased
         anyway, which needs the right to manage all queues or all workflows."""
@@ -198,18 +202,18 @@ class History:
             await self._erase(timeout_ms, workflow_id=run_id, name=run.type)
         return True
 
-    async def erase_queue(self, queue: str, *, timeout_ms: int | None = None) -> None:
+    async def erase_queue(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
         """Erase a queue's tasks and their workflows from the history. Deleting it does this too."""
         await self._erase(timeout_ms, queue=queue)
 
-    async def _erase(self, timeout_ms: int | None, **what: str) -> None:
+    async def _erase(self, timeout_ms: Duration | None, **what: str) -> None:
         def build(header: common_pb2.RequestHeader) -> pb.EraseRunsRequest:
             return pb.EraseRunsRequest(header=header, **what)
 
         await self._core.write(ERASE_RUNS, build, timeout_ms)
 
     async def _pages(
-        self, request: pb.GetRunRequest, stale: Stale | None, timeout_ms: int | None
+        self, request: pb.GetRunRequest, stale: Stale | None, timeout_ms: Duration | None
     ) -> builtins.list[pb.GetRunResponse]:
         """Read all pages of a run. Start again if they are not of one record on one node."""
         deadline, pages = self._core.deadline(timeout_ms), builtins.list[pb.GetRunResponse]()

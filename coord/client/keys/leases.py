@@ -100,7 +100,7 @@ class Leases:
         self._keeping: set[asyncio.Task[None]] = set()
 
     async def grant(
-        self, ttl_ms: Duration, *, lease_id: int = 0, timeout_ms: int | None = None
+        self, ttl_ms: Duration, *, lease_id: int = 0, timeout_ms: Duration | None = None
     ) -> KeyLease:
         """Create a lease that expires unless it is renewed. The TTL is rounded up to whole seconds,
         and is at least 2 s. Pass `lease_id` to choose its ID; FailedPreconditionError is raised if
@@ -113,7 +113,7 @@ class Leases:
         reply = await self._core.writer.write_with_metadata(GRANT, request, deadline)
         return KeyLease(reply.ID, reply.TTL * 1_000)
 
-    async def keep_alive(self, lease_id: int, *, timeout_ms: int | None = None) -> int:
+    async def keep_alive(self, lease_id: int, *, timeout_ms: Duration | None = None) -> int:
         """Renew a lease once, and return its TTL in milliseconds. Raises NotFoundError if it has
         ended."""
         request = pb.LeaseKeepAliveRequest(ID=lease_id)
@@ -123,7 +123,7 @@ class Leases:
             raise NotFoundError(message, "LEASE_NOT_FOUND", {"lease": str(lease_id)})
         return reply.TTL * 1_000
 
-    async def revoke(self, lease_id: int, *, timeout_ms: int | None = None) -> bool:
+    async def revoke(self, lease_id: int, *, timeout_ms: Duration | None = None) -> bool:
         """End a lease and delete its keys. Returns False if it had already ended."""
         request = pb.LeaseRevokeRequest(ID=lease_id)
         deadline = self._core.deadline(timeout_ms)
@@ -134,7 +134,7 @@ class Leases:
         return True
 
     async def get(
-        self, lease_id: int, *, keys: bool = False, timeout_ms: int | None = None
+        self, lease_id: int, *, keys: bool = False, timeout_ms: Duration | None = None
     ) -> LeaseInfo | None:
         """Return a lease, or None if it has ended. With `keys`, include its keys."""
         request = pb.LeaseTimeToLiveRequest(ID=lease_id, keys=keys)
@@ -143,14 +143,14 @@ class Leases:
             return None
         return LeaseInfo(lease_id, reply.grantedTTL * 1_000, reply.TTL * 1_000, tuple(reply.keys))
 
-    async def list(self, *, timeout_ms: int | None = None) -> builtins.list[int]:
+    async def list(self, *, timeout_ms: Duration | None = None) -> builtins.list[int]:
         """Return the IDs of all leases, in ascending order."""
         reply = await self._core.read(LIST, pb.LeaseLeasesRequest(), timeout_ms)
         return [lease.ID for lease in reply.leases]
 
     @contextlib.asynccontextmanager
     async def hold(
-        self, ttl_ms: Duration = 10_000, *, timeout_ms: int | None = None
+        self, ttl_ms: Duration = 10_000, *, timeout_ms: Duration | None = None
     ) -> AsyncIterator[HeldLease]:
         """Grant a lease, keep it alive for the duration of a block, and then revoke it. If the
         cluster cannot be reached at the end, the lease is left to expire."""
@@ -167,7 +167,7 @@ class Leases:
             keeping.cancel()
             held.lost.set()
             with contextlib.suppress(CoordError):
-                within_ms = min(timeout_ms or self._core.timeout_ms, held.ttl_ms)
+                within_ms = min(to_ms(timeout_ms) or self._core.timeout_ms, held.ttl_ms)
                 await self.revoke(held.id, timeout_ms=within_ms)
 
     async def _close(self) -> None:

@@ -7,7 +7,6 @@ does not resume from a revision that was compacted long ago."""
 from __future__ import annotations
 
 import asyncio
-import random
 from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final
@@ -31,7 +30,7 @@ from coord.client.transport.errors import (
     is_no_trust,
 )
 from coord.client.transport.reading import is_final, read_message, stream_ended
-from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, BACKOFF_MIN_S
+from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, retry_pause_s
 from coord.pb import etcd_rpc_pb2 as pb
 
 PATH: Final = "/etcdserverpb.Watch/Watch"
@@ -102,8 +101,7 @@ class Watching:
                 if is_final(error) and not is_no_trust(error):
                     self._fail(subscription, error)
             failures = 0 if in_contact else failures + 1
-            ceiling_s = min(BACKOFF_MIN_S * 2 ** min(failures, 10), BACKOFF_MAX_S)
-            await asyncio.sleep(random.uniform(ceiling_s / 2, ceiling_s))
+            await asyncio.sleep(retry_pause_s(failures))
 
     async def _serve(self, connection: Connection) -> tuple[CoordError, bool]:
         """Serve a stream until it ends. Return the reason, and whether the node has answered."""

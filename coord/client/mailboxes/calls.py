@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 from coord.client.blobs.large_values import upload_value
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.journal import call_message, recorded_entry
 from coord.client.journal_types import JournalCall, JournalEntry
 from coord.client.transport.channel import ClientMethod
@@ -25,7 +26,7 @@ _NAMES_AT_A_TIME = 1_000
 
 
 async def write(
-    core: ClientContext, method: ClientMethod[Any, Any], timeout_ms: int | None, **fields: Any
+    core: ClientContext, method: ClientMethod[Any, Any], timeout_ms: Duration | None, **fields: Any
 ) -> Any:
     """Make a write whose request has these fields, and return its response."""
 

@@ -80,7 +80,7 @@ class Mailboxes:
         *,
         message_id: str = "",
         sender: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Published:
         """Store a message, which starts the mailbox's agent if it has one that is not running. A
         `message_id` that the mailbox has seen in the last ten minutes is not stored again. Fails
@@ -97,7 +97,7 @@ class Mailboxes:
         *,
         message_id: str = "",
         sender: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Store a message in every mailbox of a group, or in none if one is full. Returns the
         number of mailboxes."""
@@ -105,7 +105,7 @@ class Mailboxes:
         return reply.recipients
 
     async def receive(
-        self, mailbox: str, *, wait_ms: Duration | None = None, timeout_ms: int | None = None
+        self, mailbox: str, *, wait_ms: Duration | None = None, timeout_ms: Duration | None = None
     ) -> MailboxMessage | None:
         """Remove the oldest message and return it. Waits for one indefinitely, or returns None
         after `wait_ms`.
@@ -150,7 +150,7 @@ class Mailboxes:
         wait_ms: Duration = 30_000,
         message_id: str = "",
         sender: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> MailboxMessage:
         """Send a message, and return the first reply to it. Raises DeadlineError if there is none
         within `wait_ms`; the message stays in the mailbox until it is received. Raises
@@ -184,7 +184,7 @@ class Mailboxes:
                 raise DeadlineError(text, "DEADLINE_EXCEEDED")
 
     async def reply(
-        self, message: MailboxMessage, value: object, *, timeout_ms: int | None = None
+        self, message: MailboxMessage, value: object, *, timeout_ms: Duration | None = None
     ) -> bool:
         """Answer a request with at most 1 MiB. Returns False if the message is not a request, has
         timed out or failed, was already answered, or came from a task that has finished."""
@@ -198,7 +198,7 @@ class Mailboxes:
         *,
         limit: int | None = None,
         after_offset: int = 0,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[DeadLetter]:
         """Return up to `limit` (None: all) messages that the mailbox's agent failed to handle, with
         their errors, in order of their offsets."""
@@ -213,7 +213,7 @@ class Mailboxes:
         offsets: Iterable[int] | None = None,
         *,
         repeat_effects: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, ahead of unread messages, and
         return how many there were. The agent handles each from the start, with its newest state.
@@ -225,7 +225,11 @@ class Mailboxes:
         )
 
     async def discard_dead_letters(
-        self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None
+        self,
+        mailbox: str,
+        offsets: Iterable[int] | None = None,
+        *,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Delete the dead letters at `offsets` (default: all), and return how many there were."""
         topic = TOPIC_PREFIX + check_mailbox(mailbox)
@@ -233,18 +237,18 @@ class Mailboxes:
             topic, SUBSCRIPTION, offsets, timeout_ms=timeout_ms
         )
 
-    async def join(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+    async def join(self, group: str, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
         """Add a mailbox to a group until it leaves. Returns False if it is already a member."""
         reply = await write(self._core, SET_MEMBER, timeout_ms, group=group, mailbox=mailbox)
         return bool(reply.changed)
 
-    async def leave(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+    async def leave(self, group: str, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
         """Remove a mailbox from a group. Returns False if it is not a member."""
         fields = {"group": group, "mailbox": mailbox, "leave": True}
         return bool((await write(self._core, SET_MEMBER, timeout_ms, **fields)).changed)
 
     async def members(
-        self, group: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, group: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[str]:
         """Return the mailboxes of a group, sorted by name."""
         request = pb.ListGroupMembersRequest(group=group)
@@ -257,7 +261,7 @@ class Mailboxes:
         limit: int | None = None,
         after: str = "",
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[MailboxInfo]:
         """Return the mailboxes whose names start with `prefix` and come after `after`,
         sorted by name."""
@@ -277,7 +281,7 @@ class Mailboxes:
             for one in reply.mailboxes
         ]
 
-    async def delete(self, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+    async def delete(self, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
         """Delete a mailbox with its unread messages, its dead letters and its agent's state.
         Returns False if it does not exist. A running agent finishes its current message, and the
         mailbox stays in its groups."""
@@ -285,7 +289,7 @@ class Mailboxes:
         return await self._topics.delete(topic, timeout_ms=timeout_ms)
 
     async def set_agent(
-        self, name: str, spec: TaskSpec | None, *, timeout_ms: int | None = None
+        self, name: str, spec: TaskSpec | None, *, timeout_ms: Duration | None = None
     ) -> None:
         """Declare the task that a message to the mailbox `name` or `name/KEY` starts, unless that
         mailbox already has one. None removes the declaration, and leaves running tasks alone.
@@ -294,7 +298,7 @@ class Mailboxes:
         await write(self._core, SET_AGENT, timeout_ms, name=name, task=task, version=declarer())
 
     async def agents(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[MailboxAgent]:
         """Return the declared agents, sorted by name."""
         request = pb.ListMailboxAgentsRequest()
@@ -305,7 +309,7 @@ class Mailboxes:
         ]
 
     async def _send(
-        self, value: object, sender: str, timeout_ms: int | None, **fields: Any
+        self, value: object, sender: str, timeout_ms: Duration | None, **fields: Any
     ) -> pb.SendMessageResponse:
         group = fields.get("group")
         topic = TOPIC_PREFIX + fields["mailbox"] if group is None else f"group/{group}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from coord.client.durations import Duration, to_ms
 from coord.client.primitives.grants import Wanted, not_acquired
 from coord.client.primitives.listing import Primitive
 from coord.client.transport.errors import OutcomeUnknownError
@@ -29,8 +30,8 @@ class Barriers(Primitive):
         name: str,
         parties: int,
         *,
-        wait_ms: int = 30_000,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 30_000,
+        timeout_ms: Duration | None = None,
     ) -> BarrierPass:
         """Wait until `parties` callers are waiting, and continue together with them. Raises
         LockNotAcquiredError if they have not arrived within `wait_ms`.
@@ -38,6 +39,7 @@ class Barriers(Primitive):
         A party that times out, is cancelled or dies no longer counts. The others keep waiting for a
         replacement. Raises SessionExpiredError if the session ends during the wait.
         """
+        wait_ms = to_ms(wait_ms)
         if wait_ms < 1:
             raise ValueError(f"wait_ms must be positive, not {wait_ms}")
         wanted = Wanted(self._kind, name, None, limit=parties)

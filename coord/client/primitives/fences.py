@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
 from coord.pb import common_pb2, etcd_rpc_pb2
 from coord.pb import fence_pb2 as pb
@@ -38,7 +39,7 @@ Fences = Fence | Sequence[Fence]
 
 
 async def fenced_txn(
-    core: ClientContext, fence: Fences, txn: etcd_rpc_pb2.TxnRequest, timeout_ms: int | None
+    core: ClientContext, fence: Fences, txn: etcd_rpc_pb2.TxnRequest, timeout_ms: Duration | None
 ) -> etcd_rpc_pb2.TxnResponse:
     """Run a transaction if all fences hold."""
     fences: Sequence[object] = fence if isinstance(fence, list | tuple) else (fence,)

@@ -20,6 +20,7 @@ from functools import partial
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.lost import LostEvent
 from coord.client.primitives.cleanups import Cleanups, Contender
 from coord.client.primitives.fences import Fence
@@ -170,13 +171,13 @@ class Grants:
         self.refreshed: set[LockGrant] = set()  # those with a TTL that a block keeps renewing
 
     async def acquire(
-        self, wanted: Wanted, wait_ms: int, timeout_ms: int | None
+        self, wanted: Wanted, wait_ms: int, timeout_ms: Duration | None
     ) -> LockGrant | None:
         """Return the grant, or None if it did not become free within `wait_ms`."""
         return (await self.contend(wanted, wait_ms, timeout_ms))[0]
 
     async def contend(
-        self, wanted: Wanted, wait_ms: int, timeout_ms: int | None
+        self, wanted: Wanted, wait_ms: int, timeout_ms: Duration | None
     ) -> tuple[LockGrant | None, pb.AcquireLockResponse]:
         """Like `acquire`, but also return the last response."""
         deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)
@@ -217,7 +218,7 @@ class Grants:
                     self._abandon_soon(session, wanted)
                 return None, reply
 
-    async def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    async def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         deadline = self._core.deadline(timeout_ms)
         self._forget(grant.fencing_token)
         session = await self._session_of(grant, deadline)
@@ -232,7 +233,7 @@ class Grants:
         finally:
             grant.lost.set()
 
-    async def refresh(self, grant: LockGrant, *, timeout_ms: int | None = None) -> int:
+    async def refresh(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> int:
         deadline = self._core.deadline(timeout_ms)
         session = await self._session_of(grant, deadline)
 
@@ -257,7 +258,7 @@ class Grants:
         if (held := self._held.get(grant.fencing_token)) is not None:
             held.extended_to_s = until_s
 
-    async def set_value(self, grant: LockGrant, value: bytes, timeout_ms: int | None) -> None:
+    async def set_value(self, grant: LockGrant, value: bytes, timeout_ms: Duration | None) -> None:
         deadline = self._core.deadline(timeout_ms)
         session = await self._session_of(grant, deadline)
 
@@ -269,7 +270,9 @@ class Grants:
         await self._core.writer.write_in(session, SET_VALUE, build, deadline)
 
     @contextlib.asynccontextmanager
-    async def holding(self, grant: LockGrant, timeout_ms: int | None) -> AsyncIterator[LockGrant]:
+    async def holding(
+        self, grant: LockGrant, timeout_ms: Duration | None
+    ) -> AsyncIterator[LockGrant]:
         """Keep a grant for the duration of a block, and release it on exit."""
         refreshing = asyncio.ensure_future(self._keep_refreshed(grant)) if grant.ttl_ms else None
         if refreshing is not None:
@@ -287,7 +290,7 @@ class Grants:
         self,
         grant: LockGrant,
         refreshing: asyncio.Future[None] | None,
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
         *,
         failed: bool = False,
     ) -> None:
@@ -438,7 +441,7 @@ class Grants:
             except CoordError:
                 continue  # out of reach: `lost` is set when the TTL is over
 
-    async def _release_surely(self, grant: LockGrant, timeout_ms: int | None) -> None:
+    async def _release_surely(self, grant: LockGrant, timeout_ms: Duration | None) -> None:
         release = asyncio.ensure_future(self.release(grant, timeout_ms=timeout_ms))
         try:
             await shielded(release)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
 
+from coord.client.durations import Duration
 from coord.client.primitives.grants import LockGrant, Wanted
 from coord.client.primitives.listing import Primitive, holders_of, value_bytes
 from coord.client.transport.errors import ResourceExhaustedError
@@ -22,7 +23,7 @@ class Groups(Primitive):
         value: str | bytes = b"",
         *,
         holder: str | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant:
         """Become a member until you leave or the session ends. `holder` is the member's name, and
         `value` describes it in up to 1,000 bytes, for example by its address. Join again if
@@ -36,7 +37,7 @@ class Groups(Primitive):
             )
         return grant
 
-    async def leave(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    async def leave(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """End a membership. Like `locks.release`, this fails if it was already lost."""
         await self._grants.release(grant, timeout_ms=timeout_ms)
 
@@ -47,7 +48,7 @@ class Groups(Primitive):
         value: str | bytes = b"",
         *,
         holder: str | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncIterator[LockGrant]:
         """Be a member for the duration of an `async with` block. See `join`."""
         grant = await self.join(name, value, holder=holder, timeout_ms=timeout_ms)
@@ -55,17 +56,19 @@ class Groups(Primitive):
             yield grant
 
     async def update(
-        self, grant: LockGrant, value: str | bytes, *, timeout_ms: int | None = None
+        self, grant: LockGrant, value: str | bytes, *, timeout_ms: Duration | None = None
     ) -> None:
         """Change a member's value."""
         await self._grants.set_value(grant, value_bytes(value), timeout_ms)
 
-    async def members(self, name: str, *, timeout_ms: int | None = None) -> tuple[LockHolder, ...]:
+    async def members(
+        self, name: str, *, timeout_ms: Duration | None = None
+    ) -> tuple[LockHolder, ...]:
         """Return all members, oldest first."""
         return holders_of(await self._holders(name, timeout_ms))
 
     async def observe(
-        self, name: str, *, timeout_ms: int | None = None
+        self, name: str, *, timeout_ms: Duration | None = None
     ) -> AsyncGenerator[tuple[LockHolder, ...]]:
         """Yield all members, and again whenever one joins, leaves or changes its value. A slow
         reader skips to the latest state. The iteration continues through outages."""

@@ -9,6 +9,7 @@ from typing import ClassVar, Final
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.primitives.grants import Grants
 from coord.client.primitives.methods import GET_LOCK, LIST_LOCKS, OBSERVE_LOCK
@@ -31,7 +32,7 @@ class Primitive:
         self._grants = grants or Grants(core)
 
     async def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LockInfo | None:
         """Return the first 100 holders and waiters of a name, or None if it has neither."""
         try:
@@ -50,7 +51,7 @@ class Primitive:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and
         starting after the name `after`."""
@@ -63,12 +64,12 @@ class Primitive:
             if lock.kind == self._kind
         ]
 
-    async def _holders(self, name: str, timeout_ms: int | None) -> pb.ObserveLockResponse:
+    async def _holders(self, name: str, timeout_ms: Duration | None) -> pb.ObserveLockResponse:
         request = pb.ObserveLockRequest(kind=self._kind, name=name)
         return await self._core.read(OBSERVE_LOCK, request, timeout_ms)
 
     async def _changes(
-        self, name: str, timeout_ms: int | None
+        self, name: str, timeout_ms: Duration | None
     ) -> AsyncGenerator[pb.ObserveLockResponse]:
         """Yield the holders now and after each change. Only the first read fails in an outage."""
         known = await self._holders(name, timeout_ms)

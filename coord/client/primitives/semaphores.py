@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator
 
+from coord.client.durations import Duration, to_ms
 from coord.client.primitives.grants import LockGrant, Wanted, not_acquired
 from coord.client.primitives.listing import Primitive
 
@@ -22,16 +23,16 @@ class Semaphores(Primitive):
         *,
         permits: int = 1,
         holder: str | None = None,
-        wait_ms: int = 0,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 0,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant | None:
         """Take `permits` of the semaphore's `limit` permits, waiting in arrival order for up to
         `wait_ms`. Returns None if they are not free by then. The permits are released when the
         session ends."""
         wanted = Wanted(self._kind, name, holder, permits=permits, limit=limit)
-        return await self._grants.acquire(wanted, wait_ms, timeout_ms)
+        return await self._grants.acquire(wanted, to_ms(wait_ms), timeout_ms)
 
-    async def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    async def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Release the permits of a grant. This fails if they were already lost."""
         await self._grants.release(grant, timeout_ms=timeout_ms)
 
@@ -43,11 +44,12 @@ class Semaphores(Primitive):
         *,
         permits: int = 1,
         holder: str | None = None,
-        wait_ms: int = 30_000,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 30_000,
+        timeout_ms: Duration | None = None,
     ) -> AsyncIterator[LockGrant]:
         """Hold permits for the duration of an `async with` block. Raises LockNotAcquiredError if
         they are not free within `wait_ms`."""
+        wait_ms = to_ms(wait_ms)
         grant = await self.acquire(
             name, limit, permits=permits, holder=holder, wait_ms=wait_ms, timeout_ms=timeout_ms
         )

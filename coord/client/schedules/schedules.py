@@ -70,7 +70,7 @@ class Schedules:
         catch_up_ms: Duration | None = None,
         jitter_ms: Duration = 0,
         paused: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> str:
         """Create a schedule or replace its settings. Returns "created", "updated" or "unchanged".
 
@@ -126,7 +126,7 @@ class Schedules:
         return (await self._core.write(PUT_SCHEDULE, build, timeout_ms)).outcome
 
     async def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> Schedule:
         """Return a schedule with its next five due times."""
         request = pb.GetScheduleRequest(name=name)
@@ -140,7 +140,7 @@ class Schedules:
         after: str = "",
         limit: int | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Schedule]:
         """Return the schedules whose names start with `prefix`, in order, each with its next due
         time. For the next page of a `limit`, pass the last name as `after`."""
@@ -150,7 +150,9 @@ class Schedules:
             LIST_SCHEDULES, request, "schedules", _schedule_from, after="name"
         )
 
-    async def pause(self, name: str, reason: str = "", *, timeout_ms: int | None = None) -> None:
+    async def pause(
+        self, name: str, reason: str = "", *, timeout_ms: Duration | None = None
+    ) -> None:
         """Stop starting runs, including those of a backfill. Existing runs continue."""
 
         def build(header: RequestHeader) -> pb.PauseScheduleRequest:
@@ -158,7 +160,7 @@ class Schedules:
 
         await self._core.write(PAUSE_SCHEDULE, build, timeout_ms)
 
-    async def resume(self, name: str, *, timeout_ms: int | None = None) -> None:
+    async def resume(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Continue with the next due time. Those during the pause run only by `backfill`."""
 
         def build(header: RequestHeader) -> pb.ResumeScheduleRequest:
@@ -167,7 +169,7 @@ class Schedules:
         await self._core.write(RESUME_SCHEDULE, build, timeout_ms)
 
     async def trigger(
-        self, name: str, *, force: bool = False, timeout_ms: int | None = None
+        self, name: str, *, force: bool = False, timeout_ms: Duration | None = None
     ) -> str:
         """Start a run now, even if the schedule is paused, and return its task or workflow ID.
 
@@ -186,7 +188,7 @@ class Schedules:
         start: datetime | int,
         end: datetime | int | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Run each due time from `start` up to but excluding `end` (default: now), whether or not
         it has run before, and return their number. An int is Unix time in milliseconds.
@@ -204,7 +206,7 @@ class Schedules:
 
         return (await self._core.write(BACKFILL_SCHEDULE, build, timeout_ms)).runs
 
-    async def cancel_backfill(self, name: str, *, timeout_ms: int | None = None) -> None:
+    async def cancel_backfill(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Start no more runs of the backfill in progress, if there is one."""
 
         def build(header: RequestHeader) -> pb.BackfillScheduleRequest:
@@ -212,7 +214,7 @@ class Schedules:
 
         await self._core.write(BACKFILL_SCHEDULE, build, timeout_ms)
 
-    async def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
+    async def delete(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a schedule. Existing runs continue."""
 
         def build(header: RequestHeader) -> pb.DeleteScheduleRequest:

@@ -18,6 +18,7 @@ from coord.client.auth_types import (
     TokenInfo,
     User,
 )
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 from coord.client.types import ClaimedTask
 
@@ -32,12 +33,12 @@ class Auth:
         self._loop = loop
         self._inner = inner
 
-    def whoami(self, *, timeout_ms: int | None = None) -> CallerIdentity:
+    def whoami(self, *, timeout_ms: Duration | None = None) -> CallerIdentity:
         """Return the identity and roles of the caller."""
         return self._loop.run(self._inner.whoami(timeout_ms=timeout_ms))
 
     def login(
-        self, user: str, password: str, *, ttl_ms: int = 0, timeout_ms: int | None = None
+        self, user: str, password: str, *, ttl_ms: Duration = 0, timeout_ms: Duration | None = None
     ) -> NewToken:
         """Exchange a user's password for a token that is valid for `ttl_ms` (0 means 12 hours).
         Raises UnauthenticatedError if the password is wrong."""
@@ -54,7 +55,7 @@ class Auth:
         disabled: bool = False,
         only_new: bool = False,
         expected_revision: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> User:
         """Create or update a user. `roles` replaces the user's roles, each written as `worker`,
         `worker@NAMESPACE` or `worker@*`. Omit `password` to keep the current one, or pass an empty
@@ -75,19 +76,19 @@ class Auth:
             )
         )
 
-    def get_user(self, name: str, *, timeout_ms: int | None = None) -> User:
+    def get_user(self, name: str, *, timeout_ms: Duration | None = None) -> User:
         """Return a user. Raises NotFoundError if the user does not exist."""
         return self._loop.run(self._inner.get_user(name, timeout_ms=timeout_ms))
 
     def list_users(
-        self, *, limit: int | None = None, after: str = "", timeout_ms: int | None = None
+        self, *, limit: int | None = None, after: str = "", timeout_ms: Duration | None = None
     ) -> list[User]:
         """Return up to `limit` users sorted by name, starting after the name `after`."""
         return self._loop.run(
             self._inner.list_users(limit=limit, after=after, timeout_ms=timeout_ms)
         )
 
-    def delete_user(self, name: str, *, timeout_ms: int | None = None) -> None:
+    def delete_user(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a user and all of the user's tokens. Raises NotFoundError if the user does not
         exist."""
         self._loop.run(self._inner.delete_user(name, timeout_ms=timeout_ms))
@@ -98,7 +99,7 @@ class Auth:
         rules: Iterable[Rule | str],
         *,
         expected_revision: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Create a role or replace its rules. Rules are strings such as `submit queue:mail-*`; see
         `Rule.parse`. `expected_revision` works as in `put_user`."""
@@ -108,11 +109,11 @@ class Auth:
             )
         )
 
-    def list_roles(self, *, timeout_ms: int | None = None) -> list[Role]:
+    def list_roles(self, *, timeout_ms: Duration | None = None) -> list[Role]:
         """Return all roles, including the built-in ones."""
         return self._loop.run(self._inner.list_roles(timeout_ms=timeout_ms))
 
-    def delete_role(self, name: str, *, timeout_ms: int | None = None) -> None:
+    def delete_role(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a role that is no longer assigned to any user. Raises NotFoundError if the role
         does not exist."""
         self._loop.run(self._inner.delete_role(name, timeout_ms=timeout_ms))
@@ -121,10 +122,10 @@ class Auth:
         self,
         user: str = "",
         *,
-        ttl_ms: int = 0,
+        ttl_ms: Duration = 0,
         roles: Iterable[str] = (),
         note: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NewToken:
         """Create a token for a user, by default the caller. The token expires after `ttl_ms`; with
         0 it is valid until revoked. Pass `roles` to restrict the token to what both the user and
@@ -136,7 +137,7 @@ class Auth:
         )
 
     def create_join_token(
-        self, node_id: str, *, ttl_ms: int = 3_600_000, timeout_ms: int | None = None
+        self, node_id: str, *, ttl_ms: Duration = 3_600_000, timeout_ms: Duration | None = None
     ) -> NewToken:
         """Create a single-use token that lets the node `node_id` join with `coord serve --join`."""
         return self._loop.run(
@@ -144,7 +145,7 @@ class Auth:
         )
 
     def create_task_token(
-        self, task: ClaimedTask, *, roles: Iterable[str] = (), timeout_ms: int | None = None
+        self, task: ClaimedTask, *, roles: Iterable[str] = (), timeout_ms: Duration | None = None
     ) -> NewToken:
         """Create a token that is valid only for the current lease of a task. In an unsecured
         cluster its text is empty, which clients treat as no token."""
@@ -158,7 +159,7 @@ class Auth:
         *,
         limit: int | None = None,
         after: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[TokenInfo]:
         """Return up to `limit` tokens sorted by ID, starting after the ID `after`. An empty `user`
         lists the tokens of all users."""
@@ -166,12 +167,12 @@ class Auth:
             self._inner.list_tokens(user, limit=limit, after=after, timeout_ms=timeout_ms)
         )
 
-    def revoke_token(self, token_id: str, *, timeout_ms: int | None = None) -> None:
+    def revoke_token(self, token_id: str, *, timeout_ms: Duration | None = None) -> None:
         """Revoke a token immediately. Raises NotFoundError if the token does not exist."""
         self._loop.run(self._inner.revoke_token(token_id, timeout_ms=timeout_ms))
 
     def revoke_certificate(
-        self, serial: str, *, until_unix_ms: int = 0, timeout_ms: int | None = None
+        self, serial: str, *, until_unix_ms: int = 0, timeout_ms: Duration | None = None
     ) -> None:
         """Revoke a certificate. `serial` is hexadecimal, as printed by `openssl x509 -serial`.
         `until_unix_ms` is the certificate's expiry time; 0 means ten years from now."""
@@ -182,7 +183,7 @@ class Auth:
         )
 
     def audit(
-        self, *, after: int = 0, limit: int = 1_000, timeout_ms: int | None = None
+        self, *, after: int = 0, limit: int = 1_000, timeout_ms: Duration | None = None
     ) -> AuditPage:
         """Return a page of the audit log, oldest first, starting after record number `after`."""
         return self._loop.run(self._inner.audit(after=after, limit=limit, timeout_ms=timeout_ms))

@@ -9,6 +9,7 @@ import os
 
 from coord.backup.manifest import BackupInfo
 from coord.client import backups as _async
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 
 __all__ = ["Backups"]
@@ -26,10 +27,10 @@ class Backups:
         destination: str | os.PathLike[str],
         *,
         key_file: str | os.PathLike[str] | None = None,
-        max_stale_ms: int | None = 0,
+        max_stale_ms: Duration | None = 0,
         skip_missing_values: bool = False,
         history: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
         includes every write acknowledged before the call and, with `history`, the run history.

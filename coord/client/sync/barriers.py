@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import builtins
 
+from coord.client.durations import Duration
 from coord.client.primitives import barriers as _async
 from coord.client.primitives.barriers import BarrierPass
 from coord.client.sync.loop import BlockingLoop
@@ -24,7 +25,7 @@ class Barriers:
         self._inner = inner
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LockInfo | None:
         """Return the first 100 holders and waiters of a name, or None if it has neither."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -36,7 +37,7 @@ class Barriers:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and starting
         after the name `after`."""
@@ -45,7 +46,12 @@ class Barriers:
         )
 
     def wait(
-        self, name: str, parties: int, *, wait_ms: int = 30_000, timeout_ms: int | None = None
+        self,
+        name: str,
+        parties: int,
+        *,
+        wait_ms: Duration = 30_000,
+        timeout_ms: Duration | None = None,
     ) -> BarrierPass:
         """Wait until `parties` callers are waiting, and continue together with them. Raises
         LockNotAcquiredError if they have not arrived within `wait_ms`.

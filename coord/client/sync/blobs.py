@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from coord.client.blob_types import BlobInfo
 from coord.client.blobs import blobs as _async
 from coord.client.blobs.chunks import BlobSource, BlobTarget
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 
 __all__ = ["Blobs"]
@@ -27,7 +28,7 @@ class Blobs:
         self._loop = loop
         self._inner = inner
 
-    def put(self, name: str, data: BlobSource, *, timeout_ms: int | None = None) -> BlobInfo:
+    def put(self, name: str, data: BlobSource, *, timeout_ms: Duration | None = None) -> BlobInfo:
         """Store a blob, replacing any blob of this name atomically once all data has arrived.
 
         `data` is bytes, a `pathlib.Path`, a binary file, or an iterable or async iterable of bytes.
@@ -36,7 +37,12 @@ class Blobs:
         return self._loop.run(self._inner.put(name, data, timeout_ms=timeout_ms))
 
     def get(
-        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+        self,
+        name: str,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: Duration | None = None,
     ) -> bytes:
         """Return a whole blob. Raises NotFoundError (BLOB_NOT_FOUND) if it does not exist. Use
         `stream` or `download` to read it with bounded memory."""
@@ -45,7 +51,12 @@ class Blobs:
         )
 
     def stream(
-        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+        self,
+        name: str,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: Duration | None = None,
     ) -> Iterator[bytes]:
         """Yield a blob in chunks. If it is replaced during the read, the stream raises
         FailedPreconditionError (BLOB_CHANGED), and if it is deleted, NotFoundError."""
@@ -62,7 +73,7 @@ class Blobs:
         *,
         task_id: str = "",
         workflow_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Write a blob to a path or a binary file, and return its size. A path is replaced only
         once the whole blob has arrived. Raises the same errors as `stream`."""
@@ -80,7 +91,7 @@ class Blobs:
         workflow_id: str = "",
         owned: bool = False,
         limit: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[BlobInfo]:
         """Return the named blobs with a prefix, sorted by name, up to `limit` (default: all).
 
@@ -98,7 +109,12 @@ class Blobs:
         )
 
     def delete(
-        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+        self,
+        name: str,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Delete a blob, and return whether it existed. A large value can be deleted only after its
         task or workflow has finished; reading it then raises NotFoundError."""
@@ -116,7 +132,7 @@ class Blobs:
         definition: str = "",
         task_id: str = "",
         topic: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bytes:
         """Upload a value of up to 64 MiB, and return a short pointer to pass in its place. The SDK
         does this for you. A value of up to 1 MiB is returned unchanged.
@@ -136,7 +152,7 @@ class Blobs:
             )
         )
 
-    def discard_value(self, pointer: bytes, *, timeout_ms: int | None = None) -> bool:
+    def discard_value(self, pointer: bytes, *, timeout_ms: Duration | None = None) -> bool:
         """Free a result of `upload_value` that you will not use, for example after a rejected
         submit. Otherwise it counts against the quotas until it expires. Returns whether the upload
         still existed."""

@@ -9,6 +9,7 @@ import builtins
 
 from coord.client.boards import boards as _async
 from coord.client.boards.types import BoardInfo
+from coord.client.durations import Duration
 from coord.client.sync.by_hand.boards import Board
 from coord.client.sync.loop import BlockingLoop
 
@@ -23,13 +24,13 @@ class Boards:
         self._loop = loop
         self._inner = inner
 
-    def named(self, name: str, *, timeout_ms: int | None = None) -> Board:
+    def named(self, name: str, *, timeout_ms: Duration | None = None) -> Board:
         """Return the board with a name, such as that of a conversation. It keeps its keys until
         they are deleted. `timeout_ms` limits each request of the board."""
         found = self._loop.call(lambda: self._inner.named(name, timeout_ms=timeout_ms))
         return Board(self._loop, found)
 
-    def of_workflow(self, workflow_id: str, *, timeout_ms: int | None = None) -> Board:
+    def of_workflow(self, workflow_id: str, *, timeout_ms: Duration | None = None) -> Board:
         """Return the board of a workflow. Its methods raise NotFoundError if the workflow does not
         exist or was purged. `timeout_ms` limits each request of the board."""
         found = self._loop.call(lambda: self._inner.of_workflow(workflow_id, timeout_ms=timeout_ms))
@@ -41,7 +42,7 @@ class Boards:
         *,
         after: str = "",
         limit: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[BoardInfo]:
         """Return the named boards with a prefix, sorted by name, starting after the name `after`
         and up to `limit` (default: all)."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from coord.client.bulk import bulk as _async
 from coord.client.bulk.types import BulkAction, BulkPlan, BulkProgress, TaskFilter, WorkflowFilter
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 
 __all__ = ["Bulk"]
@@ -33,7 +34,7 @@ class Bulk:
         *,
         revision: int = 0,
         priority: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> BulkPlan:
         """Count what an action would change, and return a plan for `run`. Nothing is changed.
         PRIORITIZE applies only to tasks, and requires their new `priority`.
@@ -48,7 +49,7 @@ class Bulk:
         )
 
     def run(
-        self, plan: BulkPlan, *, reason: str = "", timeout_ms: int | None = None
+        self, plan: BulkPlan, *, reason: str = "", timeout_ms: Duration | None = None
     ) -> BulkProgress:
         """Apply a plan to everything that still matches it, oldest first, and return the totals.
         `reason` is recorded with cancellations, and with the retries of workflows.
@@ -58,7 +59,7 @@ class Bulk:
         return self._loop.run(self._inner.run(plan, reason=reason, timeout_ms=timeout_ms))
 
     def run_batches(
-        self, plan: BulkPlan, *, reason: str = "", timeout_ms: int | None = None
+        self, plan: BulkPlan, *, reason: str = "", timeout_ms: Duration | None = None
     ) -> Iterator[BulkProgress]:
         """Like `run`, but yield the totals after each batch. The last ones are `finished`. The
         action stops if you stop iterating."""

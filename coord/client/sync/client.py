@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from coord.client import client as _async
+from coord.client.durations import Duration
 from coord.client.sync.auth import Auth
 from coord.client.sync.backups import Backups
 from coord.client.sync.barriers import Barriers
@@ -80,8 +81,8 @@ class Client(BlockingClient):
         token: str = "",
         namespace: str = "",
         name: str = "",
-        session_ttl_ms: int = 15_000,
-        timeout_ms: int = 10_000,
+        session_ttl_ms: Duration = 15_000,
+        timeout_ms: Duration = 10_000,
         kind: str = "client",
         labels: Mapping[str, str] | None = None,
         queues: Sequence[str] = (),
@@ -146,7 +147,7 @@ class Client(BlockingClient):
         """The ID of the current session, or 0 if none is open."""
         return self._inner.session_id
 
-    def open_session(self, *, timeout_ms: int | None = None) -> int:
+    def open_session(self, *, timeout_ms: Duration | None = None) -> int:
         """Open the session now instead of on the first write, and return its ID."""
         return self._loop.run(self._inner.open_session(timeout_ms=timeout_ms))
 

@@ -17,6 +17,7 @@ from coord.client.cluster_types import (
     NodeStatus,
     Quota,
 )
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 
 __all__ = ["Cluster"]
@@ -29,37 +30,39 @@ class Cluster:
         self._loop = loop
         self._inner = inner
 
-    def status(self, *, timeout_ms: int | None = None) -> ClusterStatus:
+    def status(self, *, timeout_ms: Duration | None = None) -> ClusterStatus:
         """Return the status of every member. Works without a leader, as long as one node
         responds."""
         return self._loop.run(self._inner.status(timeout_ms=timeout_ms))
 
-    def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
+    def node_status(self, address: str, *, timeout_ms: Duration | None = None) -> NodeStatus:
         """Return the status reported by the node at `address`. The call is not retried."""
         return self._loop.run(self._inner.node_status(address, timeout_ms=timeout_ms))
 
-    def digests(self, *, timeout_ms: int | None = None) -> list[NodeDigest]:
+    def digests(self, *, timeout_ms: Duration | None = None) -> list[NodeDigest]:
         """Return each member's state digest, taken after the member has applied everything
         committed at the time of the call. The result for an unreachable member has `error` set."""
         return self._loop.run(self._inner.digests(timeout_ms=timeout_ms))
 
-    def diagnose(self, *, timeout_ms: int | None = None) -> list[NodeDiagnosis]:
+    def diagnose(self, *, timeout_ms: Duration | None = None) -> list[NodeDiagnosis]:
         """Measure each member's disk, clock and network delay, as `coord doctor` does. The node
         that responded comes first; members that are unreachable or run an older release are
         omitted. Works without a leader."""
         return self._loop.run(self._inner.diagnose(timeout_ms=timeout_ms))
 
-    def transfer_leader(self, target: str = "", *, timeout_ms: int | None = None) -> LeaderTransfer:
+    def transfer_leader(
+        self, target: str = "", *, timeout_ms: Duration | None = None
+    ) -> LeaderTransfer:
         """Transfer leadership to the node with the ID `target`, by default the most up-to-date
         follower."""
         return self._loop.run(self._inner.transfer_leader(target, timeout_ms=timeout_ms))
 
-    def members(self, *, timeout_ms: int | None = None) -> list[Member]:
+    def members(self, *, timeout_ms: Duration | None = None) -> list[Member]:
         """Return the members of the cluster. The read is linearizable."""
         return self._loop.run(self._inner.members(timeout_ms=timeout_ms))
 
     def add_member(
-        self, node_id: str, address: str, peer_address: str, *, timeout_ms: int | None = None
+        self, node_id: str, address: str, peer_address: str, *, timeout_ms: Duration | None = None
     ) -> list[Member]:
         """Add a node as a learner and return the members. A learner replicates the log but does not
         vote until it is promoted. Raises FailedPreconditionError if the ID or an address is in use,
@@ -68,13 +71,13 @@ class Cluster:
             self._inner.add_member(node_id, address, peer_address, timeout_ms=timeout_ms)
         )
 
-    def promote_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
+    def promote_member(self, node_id: str, *, timeout_ms: Duration | None = None) -> list[Member]:
         """Promote a learner to a voting member and return the members. Waits up to the timeout for
         the learner to catch up. Raises NotFoundError for an unknown node, and
         FailedPreconditionError if it cannot be promoted."""
         return self._loop.run(self._inner.promote_member(node_id, timeout_ms=timeout_ms))
 
-    def remove_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
+    def remove_member(self, node_id: str, *, timeout_ms: Duration | None = None) -> list[Member]:
         """Remove a member and return the remaining ones. A leader transfers leadership first, and
         the removed node shuts down.
 
@@ -83,32 +86,34 @@ class Cluster:
         case."""
         return self._loop.run(self._inner.remove_member(node_id, timeout_ms=timeout_ms))
 
-    def level(self, *, timeout_ms: int | None = None) -> FeatureLevel:
+    def level(self, *, timeout_ms: Duration | None = None) -> FeatureLevel:
         """Return the cluster's feature level and the highest level that each member supports. The
         read is linearizable."""
         return self._loop.run(self._inner.level(timeout_ms=timeout_ms))
 
-    def raise_level(self, level: int = 0, *, timeout_ms: int | None = None) -> FeatureLevel:
+    def raise_level(self, level: int = 0, *, timeout_ms: Duration | None = None) -> FeatureLevel:
         """Raise the feature level, by default to the highest that the leader supports. The level
         cannot be lowered again. Raises FailedPreconditionError if a member is disconnected or does
         not support the level. The call is idempotent."""
         return self._loop.run(self._inner.raise_level(level, timeout_ms=timeout_ms))
 
-    def quota(self, *, timeout_ms: int | None = None) -> Quota:
+    def quota(self, *, timeout_ms: Duration | None = None) -> Quota:
         """Return the size of the replicated state and its quota. The read is linearizable."""
         return self._loop.run(self._inner.quota(timeout_ms=timeout_ms))
 
-    def set_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
+    def set_quota(self, limit_bytes: int, *, timeout_ms: Duration | None = None) -> Quota:
         """Set the maximum size of the replicated state. With 0, the limit is derived from the
         machine's memory. The call is idempotent."""
         return self._loop.run(self._inner.set_quota(limit_bytes, timeout_ms=timeout_ms))
 
-    def set_disk_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
+    def set_disk_quota(self, limit_bytes: int, *, timeout_ms: Duration | None = None) -> Quota:
         """Set the maximum size of the values on disk. With 0, only the free disk space limits it.
         The call is idempotent."""
         return self._loop.run(self._inner.set_disk_quota(limit_bytes, timeout_ms=timeout_ms))
 
-    def namespace_quota(self, namespace: str, *, timeout_ms: int | None = None) -> NamespaceQuota:
+    def namespace_quota(
+        self, namespace: str, *, timeout_ms: Duration | None = None
+    ) -> NamespaceQuota:
         """Return a namespace's task usage and quota. An empty name means the default namespace. The
         read is linearizable."""
         return self._loop.run(self._inner.namespace_quota(namespace, timeout_ms=timeout_ms))
@@ -119,7 +124,7 @@ class Cluster:
         *,
         limit_tasks: int = 0,
         limit_bytes: int = 0,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NamespaceQuota:
         """Limit the number and total size of a namespace's tasks; 0 means unlimited. The call is
         idempotent."""
@@ -129,7 +134,7 @@ class Cluster:
             )
         )
 
-    def resume(self, *, timeout_ms: int | None = None) -> bool:
+    def resume(self, *, timeout_ms: Duration | None = None) -> bool:
         """Lift the hold of a restored cluster, so that tasks are assigned and timers run again.
         Paused queues stay paused. Return False if the cluster was not on hold."""
         return self._loop.run(self._inner.resume(timeout_ms=timeout_ms))

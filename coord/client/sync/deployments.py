@@ -9,6 +9,7 @@ import builtins
 
 from coord.client import deployments as _async
 from coord.client.deployment_types import Deployment
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
 
@@ -23,19 +24,19 @@ class Deployments:
         self._inner = inner
 
     def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[Deployment]:
         """Return all versions, oldest first, with their workers and unfinished work."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
-    def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
+    def set(self, version: str, share: int = 100, *, timeout_ms: Duration | None = None) -> None:
         """Route `share` percent of an application's new runs to `version`, regardless of the
         submitter. The rest go to the version that received them before. Existing runs keep their
         version. Raises NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the
         version."""
         self._loop.run(self._inner.set(version, share, timeout_ms=timeout_ms))
 
-    def unset(self, version: str, *, timeout_ms: int | None = None) -> None:
+    def unset(self, version: str, *, timeout_ms: Duration | None = None) -> None:
         """Remove all shares of the application that `version` belongs to, so that new runs use
         their submitter's version again."""
         self._loop.run(self._inner.unset(version, timeout_ms=timeout_ms))
@@ -47,7 +48,7 @@ class Deployments:
         *,
         workflow_id: str = "",
         task_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Move the runs pinned to version `source` to `target`, or unpin them if `target` is empty.
         With `workflow_id` or `task_id`, move only that run and its descendants. Running attempts

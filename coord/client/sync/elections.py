@@ -9,6 +9,7 @@ import builtins
 import contextlib
 from collections.abc import Iterator
 
+from coord.client.durations import Duration
 from coord.client.primitives import elections as _async
 from coord.client.sync.by_hand.locks import LockGrant
 from coord.client.sync.loop import BlockingLoop
@@ -26,7 +27,7 @@ class Elections:
         self._inner = inner
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LockInfo | None:
         """Return the first 100 holders and waiters of a name, or None if it has neither."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -38,7 +39,7 @@ class Elections:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and starting
         after the name `after`."""
@@ -52,8 +53,8 @@ class Elections:
         value: str | bytes = b"",
         *,
         holder: str | None = None,
-        wait_ms: int | None = None,
-        timeout_ms: int | None = None,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant | None:
         """Wait to become the leader, by default indefinitely. Returns None if another candidate
         still leads after `wait_ms`. Observers see `value`, such as an address, of up to 1,000
@@ -63,7 +64,7 @@ class Elections:
         )
         return LockGrant(self._loop, found) if found is not None else None
 
-    def resign(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    def resign(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Give up the leadership. Like `locks.release`, this fails if it was already lost."""
         self._loop.run(self._inner.resign(grant.inner, timeout_ms=timeout_ms))
 
@@ -74,8 +75,8 @@ class Elections:
         value: str | bytes = b"",
         *,
         holder: str | None = None,
-        wait_ms: int | None = None,
-        timeout_ms: int | None = None,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[LockGrant]:
         """Campaign, lead for the duration of a `with` block, and resign. Raises
         LockNotAcquiredError after `wait_ms`. Losing the leadership does not interrupt the block, so
@@ -86,16 +87,18 @@ class Elections:
             yield LockGrant(self._loop, entered)
 
     def proclaim(
-        self, grant: LockGrant, value: str | bytes, *, timeout_ms: int | None = None
+        self, grant: LockGrant, value: str | bytes, *, timeout_ms: Duration | None = None
     ) -> None:
         """Change the leader's value without a new election."""
         self._loop.run(self._inner.proclaim(grant.inner, value, timeout_ms=timeout_ms))
 
-    def leader(self, name: str, *, timeout_ms: int | None = None) -> LockHolder | None:
+    def leader(self, name: str, *, timeout_ms: Duration | None = None) -> LockHolder | None:
         """Return the current leader, or None if there is none."""
         return self._loop.run(self._inner.leader(name, timeout_ms=timeout_ms))
 
-    def observe(self, name: str, *, timeout_ms: int | None = None) -> Iterator[LockHolder | None]:
+    def observe(
+        self, name: str, *, timeout_ms: Duration | None = None
+    ) -> Iterator[LockHolder | None]:
         """Yield the current leader or None, and again whenever the leader or its value changes. A
         slow reader skips to the latest state. The iteration continues through outages."""
         yield from self._loop.iterate(self._inner.observe(name, timeout_ms=timeout_ms))

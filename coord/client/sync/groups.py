@@ -9,6 +9,7 @@ import builtins
 import contextlib
 from collections.abc import Iterator
 
+from coord.client.durations import Duration
 from coord.client.primitives import groups as _async
 from coord.client.sync.by_hand.locks import LockGrant
 from coord.client.sync.loop import BlockingLoop
@@ -26,7 +27,7 @@ class Groups:
         self._inner = inner
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LockInfo | None:
         """Return the first 100 holders and waiters of a name, or None if it has neither."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -38,7 +39,7 @@ class Groups:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and starting
         after the name `after`."""
@@ -52,7 +53,7 @@ class Groups:
         value: str | bytes = b"",
         *,
         holder: str | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant:
         """Become a member until you leave or the session ends. `holder` is the member's name, and
         `value` describes it in up to 1,000 bytes, for example by its address. Join again if
@@ -60,7 +61,7 @@ class Groups:
         found = self._loop.run(self._inner.join(name, value, holder=holder, timeout_ms=timeout_ms))
         return LockGrant(self._loop, found)
 
-    def leave(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    def leave(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """End a membership. Like `locks.release`, this fails if it was already lost."""
         self._loop.run(self._inner.leave(grant.inner, timeout_ms=timeout_ms))
 
@@ -71,7 +72,7 @@ class Groups:
         value: str | bytes = b"",
         *,
         holder: str | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[LockGrant]:
         """Be a member for the duration of a `with` block. See `join`."""
         with self._loop.entered(
@@ -80,17 +81,17 @@ class Groups:
             yield LockGrant(self._loop, entered)
 
     def update(
-        self, grant: LockGrant, value: str | bytes, *, timeout_ms: int | None = None
+        self, grant: LockGrant, value: str | bytes, *, timeout_ms: Duration | None = None
     ) -> None:
         """Change a member's value."""
         self._loop.run(self._inner.update(grant.inner, value, timeout_ms=timeout_ms))
 
-    def members(self, name: str, *, timeout_ms: int | None = None) -> tuple[LockHolder, ...]:
+    def members(self, name: str, *, timeout_ms: Duration | None = None) -> tuple[LockHolder, ...]:
         """Return all members, oldest first."""
         return self._loop.run(self._inner.members(name, timeout_ms=timeout_ms))
 
     def observe(
-        self, name: str, *, timeout_ms: int | None = None
+        self, name: str, *, timeout_ms: Duration | None = None
     ) -> Iterator[tuple[LockHolder, ...]]:
         """Yield all members, and again whenever one joins, leaves or changes its value. A slow
         reader skips to the latest state. The iteration continues through outages."""

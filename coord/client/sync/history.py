@@ -41,7 +41,7 @@ class History:
         limit: int = 100,
         before: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RunPage:
         """Return up to `limit` runs that match every given filter, newest first.
 
@@ -76,7 +76,7 @@ class History:
         kind: str = "",
         omit_values: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RunDetails:
         """Return a finished task or workflow with everything that was recorded of it. `kind` is
         needed only for a workflow whose ID is also that of a task. `omit_values` leaves out the
@@ -88,13 +88,15 @@ class History:
         )
 
     def attempts(
-        self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, task_id: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[RunAttempt]:
         """Return the attempts of a task so far, whether or not it has finished. The last one may
         have the outcome "running". The list is empty for an unknown task."""
         return self._loop.run(self._inner.attempts(task_id, stale=stale, timeout_ms=timeout_ms))
 
-    def status(self, *, stale: Stale | None = None, timeout_ms: int | None = None) -> HistoryStatus:
+    def status(
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
+    ) -> HistoryStatus:
         """Return the settings, and the size and gaps of the answering node's history."""
         return self._loop.run(self._inner.status(stale=stale, timeout_ms=timeout_ms))
 
@@ -104,7 +106,7 @@ class History:
         enabled: bool | None = None,
         retention_ms: Duration | None = None,
         budget_bytes: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Change the settings of the whole cluster; None keeps a setting. The budget is the disk
         space on each node. Disabling stops the recording and keeps what was recorded."""
@@ -117,17 +119,17 @@ class History:
             )
         )
 
-    def set_queue(self, queue: str, *, enabled: bool, timeout_ms: int | None = None) -> None:
+    def set_queue(self, queue: str, *, enabled: bool, timeout_ms: Duration | None = None) -> None:
         """Stop or resume recording the tasks of a queue, and the workflows that use it. The queue
         need not exist yet."""
         self._loop.run(self._inner.set_queue(queue, enabled=enabled, timeout_ms=timeout_ms))
 
-    def erase(self, run_id: str, *, kind: str = "", timeout_ms: int | None = None) -> bool:
+    def erase(self, run_id: str, *, kind: str = "", timeout_ms: Duration | None = None) -> bool:
         """Erase what every node has recorded of a task, or of a workflow with its tasks and child
         workflows. Return False if the leader's history has no such finished run. It is then erased
         anyway, which needs the right to manage all queues or all workflows."""
         return self._loop.run(self._inner.erase(run_id, kind=kind, timeout_ms=timeout_ms))
 
-    def erase_queue(self, queue: str, *, timeout_ms: int | None = None) -> None:
+    def erase_queue(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
         """Erase a queue's tasks and their workflows from the history. Deleting it does this too."""
         self._loop.run(self._inner.erase_queue(queue, timeout_ms=timeout_ms))

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from coord.client import journal as _async
+from coord.client.durations import Duration
 from coord.client.journal_types import JournalEntry, JournalResult, JournalWrite
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -33,7 +34,7 @@ class Journal:
         key: str,
         outcome: bytes = b"",
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Record the outcome of a step and return None. If the journal already has an entry for
         `key`, return that entry unchanged; use its outcome instead of yours. Raises
@@ -46,7 +47,7 @@ class Journal:
         key: str,
         *,
         repeatable: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Record the intent to perform a side effect. Returns None if the caller may perform it
         now. Otherwise returns the existing entry, whose state is EFFECT_DONE if the effect happened
@@ -62,14 +63,14 @@ class Journal:
         key: str,
         outcome: bytes = b"",
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Record that a side effect happened. This requires the fencing token that began the
         effect, and works even after that lease was lost."""
         self._loop.run(self._inner.end(task, key, outcome, timeout_ms=timeout_ms))
 
     def withdraw(
-        self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: int | None = None
+        self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: Duration | None = None
     ) -> None:
         """Record that a side effect definitely did not happen, so that it can be begun again."""
         self._loop.run(self._inner.withdraw(task, key, timeout_ms=timeout_ms))
@@ -84,7 +85,7 @@ class Journal:
         omit_outcomes: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[JournalEntry]:
         """Return a task's journal entries in order, starting after entry number `after`. With a
         `limit`, return at most that many and only as many as fit in one response, but at least one
@@ -110,7 +111,7 @@ class Journal:
         task: ClaimedTask | TaskHandle,
         items: Sequence[JournalWrite],
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[JournalResult]:
         """Write several entries in order, in one request. Returns one result per entry, and raises
         only if the whole request fails."""

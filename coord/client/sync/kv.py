@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Literal
 
 from coord.client import kv as _async
+from coord.client.durations import Duration
 from coord.client.kv import Compare, Key, Op, SortBy
 from coord.client.primitives.fences import Fences
 from coord.client.sync.by_hand.kv import Watch
@@ -34,7 +35,7 @@ class Kv:
         revision: int = 0,
         serializable: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> KeyValue | None:
         """Return a key's entry, or None if the key does not exist. Pass `revision` to read it at an
         earlier revision."""
@@ -55,7 +56,7 @@ class Kv:
         limit: int = 0,
         revision: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[KeyValue]:
         """Return the entries whose keys start with `prefix`, sorted by key."""
         return self._loop.run(
@@ -77,7 +78,7 @@ class Kv:
         count_only: bool = False,
         serializable: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RangeResult:
         """Return one key, or the range from `key` up to but excluding `range_end`. A `range_end` of
         b"\\0" means no upper bound.
@@ -105,10 +106,10 @@ class Kv:
         self,
         key: Key,
         *,
-        limit: int = 100,
+        limit: int | None = None,
         before_revision: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[KeyVersion]:
         """Return up to `limit` writes and deletions of a key, newest first, optionally only those
         before a revision. Versions that were replaced before the last compaction are gone."""
@@ -129,7 +130,7 @@ class Kv:
         *,
         lease: int = 0,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Set a key and return the revision of the write."""
         return self._loop.run(
@@ -137,13 +138,13 @@ class Kv:
         )
 
     def delete(
-        self, key: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+        self, key: Key, *, fence: Fences | None = None, timeout_ms: Duration | None = None
     ) -> bool:
         """Delete a key. Returns False if it did not exist."""
         return self._loop.run(self._inner.delete(key, fence=fence, timeout_ms=timeout_ms))
 
     def delete_prefix(
-        self, prefix: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+        self, prefix: Key, *, fence: Fences | None = None, timeout_ms: Duration | None = None
     ) -> int:
         """Delete all keys that start with `prefix`, and return how many were deleted.
 
@@ -158,7 +159,7 @@ class Kv:
         *,
         prev_kv: bool = False,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> DeleteResult:
         """Atomically delete one key, or the range from `key` up to but excluding `range_end`.
 
@@ -176,7 +177,7 @@ class Kv:
         failure: Sequence[Op] = (),
         *,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> TxnResult:
         """Atomically run the `success` operations if all comparisons are true, and the `failure`
         operations otherwise.
@@ -195,7 +196,7 @@ class Kv:
         value: Key,
         *,
         fence: Fences | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Set a key only if its `mod_revision` equals `expected_mod_revision`. Pass 0 to require
         that the key does not exist."""
@@ -215,7 +216,7 @@ class Kv:
         prev_kv: bool = False,
         only: Literal["put", "delete"] | None = None,
         progress: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Watch:
         """Watch one key, the range from `key` up to but excluding `range_end`, or with `prefix` all
         keys that start with `key`. See `Watch`.
@@ -238,6 +239,6 @@ class Kv:
         )
         return Watch(self._loop, found)
 
-    def compact(self, revision: int, *, timeout_ms: int | None = None) -> None:
+    def compact(self, revision: int, *, timeout_ms: Duration | None = None) -> None:
         """Discard the history before `revision`."""
         self._loop.run(self._inner.compact(revision, timeout_ms=timeout_ms))

@@ -27,35 +27,35 @@ class Leases:
         self._inner = inner
 
     def grant(
-        self, ttl_ms: Duration, *, lease_id: int = 0, timeout_ms: int | None = None
+        self, ttl_ms: Duration, *, lease_id: int = 0, timeout_ms: Duration | None = None
     ) -> KeyLease:
         """Create a lease that expires unless it is renewed. The TTL is rounded up to whole seconds,
         and is at least 2 s. Pass `lease_id` to choose its ID; FailedPreconditionError is raised if
         that is in use."""
         return self._loop.run(self._inner.grant(ttl_ms, lease_id=lease_id, timeout_ms=timeout_ms))
 
-    def keep_alive(self, lease_id: int, *, timeout_ms: int | None = None) -> int:
+    def keep_alive(self, lease_id: int, *, timeout_ms: Duration | None = None) -> int:
         """Renew a lease once, and return its TTL in milliseconds. Raises NotFoundError if it has
         ended."""
         return self._loop.run(self._inner.keep_alive(lease_id, timeout_ms=timeout_ms))
 
-    def revoke(self, lease_id: int, *, timeout_ms: int | None = None) -> bool:
+    def revoke(self, lease_id: int, *, timeout_ms: Duration | None = None) -> bool:
         """End a lease and delete its keys. Returns False if it had already ended."""
         return self._loop.run(self._inner.revoke(lease_id, timeout_ms=timeout_ms))
 
     def get(
-        self, lease_id: int, *, keys: bool = False, timeout_ms: int | None = None
+        self, lease_id: int, *, keys: bool = False, timeout_ms: Duration | None = None
     ) -> LeaseInfo | None:
         """Return a lease, or None if it has ended. With `keys`, include its keys."""
         return self._loop.run(self._inner.get(lease_id, keys=keys, timeout_ms=timeout_ms))
 
-    def list(self, *, timeout_ms: int | None = None) -> builtins.list[int]:
+    def list(self, *, timeout_ms: Duration | None = None) -> builtins.list[int]:
         """Return the IDs of all leases, in ascending order."""
         return self._loop.run(self._inner.list(timeout_ms=timeout_ms))
 
     @contextlib.contextmanager
     def hold(
-        self, ttl_ms: Duration = 10_000, *, timeout_ms: int | None = None
+        self, ttl_ms: Duration = 10_000, *, timeout_ms: Duration | None = None
     ) -> Iterator[HeldLease]:
         """Grant a lease, keep it alive for the duration of a block, and then revoke it. If the
         cluster cannot be reached at the end, the lease is left to expire."""

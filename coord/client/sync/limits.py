@@ -8,6 +8,7 @@ from __future__ import annotations
 import builtins
 
 from coord.client import limits as _async
+from coord.client.durations import Duration
 from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -33,7 +34,7 @@ class Limits:
         budget: LimitBudget | None = None,
         breaker: Breaker | None = None,
         by: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Create or replace a limit. Parts that you omit are removed, but current usage and
         spending stay counted. `slots` caps concurrent use. A budget cannot be combined with slots
@@ -55,14 +56,14 @@ class Limits:
         )
 
     def set_key_budget(
-        self, name: str, key: str, amount: int | None, *, timeout_ms: int | None = None
+        self, name: str, key: str, amount: int | None, *, timeout_ms: Duration | None = None
     ) -> None:
         """Give one key of a budget its own amount per period. 0 blocks the key, and None restores
         the limit's amount. Spending stays counted. Raises NotFoundError if the limit does not
         exist, and InvalidArgumentError if it lacks a budget or a `by` label."""
         self._loop.run(self._inner.set_key_budget(name, key, amount, timeout_ms=timeout_ms))
 
-    def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
+    def delete(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a limit, which unblocks the tasks that name it. Raises NotFoundError
         (LIMIT_NOT_FOUND) if it does not exist."""
         self._loop.run(self._inner.delete(name, timeout_ms=timeout_ms))
@@ -70,17 +71,19 @@ class Limits:
     def pause(
         self,
         name: str,
-        for_ms: int | None = None,
+        for_ms: Duration | None = None,
         *,
         key: str | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Pause a limit for `for_ms`, or until `resume` is called, for at most 366 days. Running
         tasks are not affected. With `key`, pause only that key. Raises NotFoundError if the limit
         does not exist."""
         self._loop.run(self._inner.pause(name, for_ms, key=key, timeout_ms=timeout_ms))
 
-    def resume(self, name: str, *, key: str | None = None, timeout_ms: int | None = None) -> None:
+    def resume(
+        self, name: str, *, key: str | None = None, timeout_ms: Duration | None = None
+    ) -> None:
         """Resume a paused limit, or one paused `key`. The limit and its keys are paused and resumed
         independently. Raises NotFoundError if the limit does not exist."""
         self._loop.run(self._inner.resume(name, key=key, timeout_ms=timeout_ms))
@@ -92,8 +95,8 @@ class Limits:
         cost: int = 1,
         *,
         use: int = 0,
-        wait_ms: int = 0,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 0,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
         Returns whether they were acquired. They are released by `give_back`, or when the task's
@@ -114,7 +117,7 @@ class Limits:
         use: int = 0,
         succeeded: bool | None = None,
         charge: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Release what `take` acquired. `succeeded` reports the outcome to the limit's circuit
         breaker: True is a success, False a failure, and None is not counted. `charge` is the amount
@@ -126,7 +129,7 @@ class Limits:
         )
 
     def charge(
-        self, task: ClaimedTask, charges: Charges, *, timeout_ms: int | None = None
+        self, task: ClaimedTask, charges: Charges, *, timeout_ms: Duration | None = None
     ) -> tuple[str, ...]:
         """Report what a task spent under a lease, even if that lease has ended. `agentnode` calls
         this for `ctx.charge`. Repeating a report does not charge twice. Returns the names that were
@@ -134,13 +137,13 @@ class Limits:
         return self._loop.run(self._inner.charge(task, charges, timeout_ms=timeout_ms))
 
     def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[LimitInfo]:
         """Return all limits, sorted by name."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LimitInfo:
         """Return a limit. Raises NotFoundError (LIMIT_NOT_FOUND) if it does not exist."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -153,7 +156,7 @@ class Limits:
         after: str | None = None,
         blocked: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LimitKey]:
         """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
         that are in use or have recorded state are listed; all others have their full capacity. With
@@ -165,7 +168,7 @@ class Limits:
         )
 
     def get_key(
-        self, name: str, key: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, key: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LimitKey:
         """Return the state of one key of a limit, even if the key has never been used."""
         return self._loop.run(self._inner.get_key(name, key, stale=stale, timeout_ms=timeout_ms))

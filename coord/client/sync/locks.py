@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import Collection, Iterable, Iterator
 
 from coord.client import locks as _async
+from coord.client.durations import Duration
 from coord.client.locks import LockExplanation
 from coord.client.sync.by_hand.locks import LockGrant, LockSet, LostSignal
 from coord.client.sync.loop import BlockingLoop
@@ -27,7 +28,7 @@ class Locks:
         self._inner = inner
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LockInfo | None:
         """Return the first 100 holders and waiters of a name, or None if it has neither."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -39,7 +40,7 @@ class Locks:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and starting
         after the name `after`."""
@@ -52,10 +53,10 @@ class Locks:
         name: str,
         *,
         holder: str | None = None,
-        ttl_ms: int = 0,
-        wait_ms: int = 0,
+        ttl_ms: Duration = 0,
+        wait_ms: Duration = 0,
         shared: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant | None:
         """Acquire a lock, waiting in its first-come, first-served queue for up to `wait_ms`.
         Returns None if the lock is still held by another holder. `timeout_ms` is added to
@@ -80,19 +81,19 @@ class Locks:
         )
         return LockGrant(self._loop, found) if found is not None else None
 
-    def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Release a lock. Raises SessionExpiredError or StaleFencingTokenError if it was already
         lost."""
         self._loop.run(self._inner.release(grant.inner, timeout_ms=timeout_ms))
 
     def release_by_token(
-        self, name: str, fencing_token: int, *, timeout_ms: int | None = None
+        self, name: str, fencing_token: int, *, timeout_ms: Duration | None = None
     ) -> None:
         """Release a lock by its fencing token, for example one that another process acquired. This
         also works for a semaphore, an election and a group. The holder is notified."""
         self._loop.run(self._inner.release_by_token(name, fencing_token, timeout_ms=timeout_ms))
 
-    def refresh(self, grant: LockGrant, *, timeout_ms: int | None = None) -> int:
+    def refresh(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> int:
         """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the
         cluster rejects the refresh."""
         return self._loop.run(self._inner.refresh(grant.inner, timeout_ms=timeout_ms))
@@ -100,11 +101,11 @@ class Locks:
     def waiters(
         self,
         name: str,
-        limit: int = 1_000,
+        limit: int | None = None,
         after: int = 0,
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockWaiter]:
         """Return up to `limit` waiters of a lock in queue order, starting after the ticket
         `after`."""
@@ -113,7 +114,7 @@ class Locks:
         )
 
     def explain(
-        self, name: str, *, kind: str = "lock", timeout_ms: int | None = None
+        self, name: str, *, kind: str = "lock", timeout_ms: Duration | None = None
     ) -> LockExplanation:
         """Return who blocks the waiters of a lock, and any deadlock cycle that they are part of or
         wait behind. `kind` can also be "semaphore" or "election"."""
@@ -125,10 +126,10 @@ class Locks:
         name: str,
         *,
         holder: str | None = None,
-        ttl_ms: int = 0,
-        wait_ms: int = 30_000,
+        ttl_ms: Duration = 0,
+        wait_ms: Duration = 30_000,
         shared: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[LockGrant]:
         """Hold a lock for the duration of a `with` block. With `ttl_ms`, the client refreshes the
         lock automatically. Raises LockNotAcquiredError if it cannot be acquired within `wait_ms`.
@@ -154,10 +155,10 @@ class Locks:
         names: Iterable[str],
         *,
         holder: str | None = None,
-        ttl_ms: int = 0,
-        wait_ms: int = 30_000,
+        ttl_ms: Duration = 0,
+        wait_ms: Duration = 30_000,
         shared: bool | Collection[str] = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[LockSet]:
         """Hold several locks for the duration of a `with` block. They are acquired in the order of
         their names, so callers of this method cannot deadlock each other.

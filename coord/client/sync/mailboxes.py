@@ -38,7 +38,7 @@ class Mailboxes:
         *,
         message_id: str = "",
         sender: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Published:
         """Store a message, which starts the mailbox's agent if it has one that is not running. A
         `message_id` that the mailbox has seen in the last ten minutes is not stored again. Fails
@@ -56,7 +56,7 @@ class Mailboxes:
         *,
         message_id: str = "",
         sender: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Store a message in every mailbox of a group, or in none if one is full. Returns the
         number of mailboxes."""
@@ -67,7 +67,7 @@ class Mailboxes:
         )
 
     def receive(
-        self, mailbox: str, *, wait_ms: Duration | None = None, timeout_ms: int | None = None
+        self, mailbox: str, *, wait_ms: Duration | None = None, timeout_ms: Duration | None = None
     ) -> MailboxMessage | None:
         """Remove the oldest message and return it. Waits for one indefinitely, or returns None
         after `wait_ms`.
@@ -84,7 +84,7 @@ class Mailboxes:
         wait_ms: Duration = 30_000,
         message_id: str = "",
         sender: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> MailboxMessage:
         """Send a message, and return the first reply to it. Raises DeadlineError if there is none
         within `wait_ms`; the message stays in the mailbox until it is received. Raises
@@ -102,7 +102,7 @@ class Mailboxes:
         )
 
     def reply(
-        self, message: MailboxMessage, value: object, *, timeout_ms: int | None = None
+        self, message: MailboxMessage, value: object, *, timeout_ms: Duration | None = None
     ) -> bool:
         """Answer a request with at most 1 MiB. Returns False if the message is not a request, has
         timed out or failed, was already answered, or came from a task that has finished."""
@@ -114,7 +114,7 @@ class Mailboxes:
         *,
         limit: int | None = None,
         after_offset: int = 0,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[DeadLetter]:
         """Return up to `limit` (None: all) messages that the mailbox's agent failed to handle, with
         their errors, in order of their offsets."""
@@ -130,7 +130,7 @@ class Mailboxes:
         offsets: Iterable[int] | None = None,
         *,
         repeat_effects: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, ahead of unread messages, and
         return how many there were. The agent handles each from the start, with its newest state.
@@ -143,23 +143,27 @@ class Mailboxes:
         )
 
     def discard_dead_letters(
-        self, mailbox: str, offsets: Iterable[int] | None = None, *, timeout_ms: int | None = None
+        self,
+        mailbox: str,
+        offsets: Iterable[int] | None = None,
+        *,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Delete the dead letters at `offsets` (default: all), and return how many there were."""
         return self._loop.run(
             self._inner.discard_dead_letters(mailbox, offsets, timeout_ms=timeout_ms)
         )
 
-    def join(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+    def join(self, group: str, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
         """Add a mailbox to a group until it leaves. Returns False if it is already a member."""
         return self._loop.run(self._inner.join(group, mailbox, timeout_ms=timeout_ms))
 
-    def leave(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+    def leave(self, group: str, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
         """Remove a mailbox from a group. Returns False if it is not a member."""
         return self._loop.run(self._inner.leave(group, mailbox, timeout_ms=timeout_ms))
 
     def members(
-        self, group: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, group: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[str]:
         """Return the mailboxes of a group, sorted by name."""
         return self._loop.run(self._inner.members(group, stale=stale, timeout_ms=timeout_ms))
@@ -171,7 +175,7 @@ class Mailboxes:
         limit: int | None = None,
         after: str = "",
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[MailboxInfo]:
         """Return the mailboxes whose names start with `prefix` and come after `after`, sorted by
         name."""
@@ -179,20 +183,22 @@ class Mailboxes:
             self._inner.list(prefix, limit=limit, after=after, stale=stale, timeout_ms=timeout_ms)
         )
 
-    def delete(self, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+    def delete(self, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
         """Delete a mailbox with its unread messages, its dead letters and its agent's state.
         Returns False if it does not exist. A running agent finishes its current message, and the
         mailbox stays in its groups."""
         return self._loop.run(self._inner.delete(mailbox, timeout_ms=timeout_ms))
 
-    def set_agent(self, name: str, spec: TaskSpec | None, *, timeout_ms: int | None = None) -> None:
+    def set_agent(
+        self, name: str, spec: TaskSpec | None, *, timeout_ms: Duration | None = None
+    ) -> None:
         """Declare the task that a message to the mailbox `name` or `name/KEY` starts, unless that
         mailbox already has one. None removes the declaration, and leaves running tasks alone.
         Workers call this for each `@agent.mailbox`."""
         self._loop.run(self._inner.set_agent(name, spec, timeout_ms=timeout_ms))
 
     def agents(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[MailboxAgent]:
         """Return the declared agents, sorted by name."""
         return self._loop.run(self._inner.agents(stale=stale, timeout_ms=timeout_ms))

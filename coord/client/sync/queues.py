@@ -8,6 +8,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import Mapping, Sequence
 
+from coord.client.durations import Duration
 from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.sync.loop import BlockingLoop
 from coord.client.tasks import queues as _async
@@ -32,44 +33,48 @@ class Queues:
         self._inner = inner
 
     def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[QueueInfo]:
         """Return all queues, sorted by name."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def get(
-        self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, queue: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> QueueInfo:
         """Return a queue. Raises NotFoundError if it does not exist."""
         return self._loop.run(self._inner.get(queue, stale=stale, timeout_ms=timeout_ms))
 
     def task_types(
-        self, queue: str = "", *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, queue: str = "", *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[TaskType]:
         """Return the task types that workers have declared in one queue or in all, sorted by queue,
         name and version. A task that is submitted by name gets their options."""
         return self._loop.run(self._inner.task_types(queue, stale=stale, timeout_ms=timeout_ms))
 
     def stats(
-        self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, queue: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> QueueStats:
         """Return how well a queue's workers are keeping up, and how many slots it could use. Raises
         NotFoundError if the queue does not exist."""
         return self._loop.run(self._inner.stats(queue, stale=stale, timeout_ms=timeout_ms))
 
     def activity(
-        self, window_ms: int = 300_000, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self,
+        window_ms: Duration = 300_000,
+        *,
+        stale: Stale | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[ActivityPoint]:
         """Return the throughput and backlog of all queues over the last `window_ms`, at most an
         hour, as up to 120 intervals, oldest first. Nodes record this in memory, so the series
         starts no earlier than the responding node did."""
         return self._loop.run(self._inner.activity(window_ms, stale=stale, timeout_ms=timeout_ms))
 
-    def pause(self, queue: str, *, timeout_ms: int | None = None) -> None:
+    def pause(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
         """Pause a queue. It still accepts tasks, but none can be claimed until it is resumed."""
         self._loop.run(self._inner.pause(queue, timeout_ms=timeout_ms))
 
-    def resume(self, queue: str, *, timeout_ms: int | None = None) -> None:
+    def resume(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
         """Resume a paused queue."""
         self._loop.run(self._inner.resume(queue, timeout_ms=timeout_ms))
 
@@ -83,12 +88,12 @@ class Queues:
         retries_per_minute: int | None = None,
         weights: Mapping[str, int] | None = None,
         order: OrderPolicy | None = None,
-        ageing_ms: int | None = None,
+        ageing_ms: Duration | None = None,
         speeds: Sequence[int] = (),
         fairness_charge: FairnessCharge | None = None,
         placement: PlacementPolicy | None = None,
         placement_seed: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Update the given settings of a queue, creating the queue if needed. For the quotas and
         `retries_per_minute`, 0 means unlimited. `weights` maps fairness keys to tenant shares; the
@@ -119,7 +124,7 @@ class Queues:
             )
         )
 
-    def delete(self, queue: str, *, force: bool = False, timeout_ms: int | None = None) -> int:
+    def delete(self, queue: str, *, force: bool = False, timeout_ms: Duration | None = None) -> int:
         """Delete a queue and all of its tasks, and return the number of tasks deleted. `timeout_ms`
         applies to each underlying request. If the deletion is interrupted, call this again to
         resume it.
@@ -134,7 +139,7 @@ class Queues:
         *,
         type: str | None = None,  # noqa: A002
         payload: bytes | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Remove cached results and return their number: all of a queue, those of one task `type`,
         or that of one `payload` of the type. A payload above 1 MiB clears the whole type.

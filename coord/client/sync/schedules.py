@@ -45,7 +45,7 @@ class Schedules:
         catch_up_ms: Duration | None = None,
         jitter_ms: Duration = 0,
         paused: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> str:
         """Create a schedule or replace its settings. Returns "created", "updated" or "unchanged".
 
@@ -79,7 +79,7 @@ class Schedules:
         )
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> Schedule:
         """Return a schedule with its next five due times."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -91,7 +91,7 @@ class Schedules:
         after: str = "",
         limit: int | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Schedule]:
         """Return the schedules whose names start with `prefix`, in order, each with its next due
         time. For the next page of a `limit`, pass the last name as `after`."""
@@ -99,15 +99,15 @@ class Schedules:
             self._inner.list(prefix, after=after, limit=limit, stale=stale, timeout_ms=timeout_ms)
         )
 
-    def pause(self, name: str, reason: str = "", *, timeout_ms: int | None = None) -> None:
+    def pause(self, name: str, reason: str = "", *, timeout_ms: Duration | None = None) -> None:
         """Stop starting runs, including those of a backfill. Existing runs continue."""
         self._loop.run(self._inner.pause(name, reason, timeout_ms=timeout_ms))
 
-    def resume(self, name: str, *, timeout_ms: int | None = None) -> None:
+    def resume(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Continue with the next due time. Those during the pause run only by `backfill`."""
         self._loop.run(self._inner.resume(name, timeout_ms=timeout_ms))
 
-    def trigger(self, name: str, *, force: bool = False, timeout_ms: int | None = None) -> str:
+    def trigger(self, name: str, *, force: bool = False, timeout_ms: Duration | None = None) -> str:
         """Start a run now, even if the schedule is paused, and return its task or workflow ID.
 
         Raises FailedPreconditionError (SCHEDULE_BUSY) if the previous run has not finished, unless
@@ -120,7 +120,7 @@ class Schedules:
         start: datetime | int,
         end: datetime | int | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Run each due time from `start` up to but excluding `end` (default: now), whether or not
         it has run before, and return their number. An int is Unix time in milliseconds.
@@ -129,10 +129,10 @@ class Schedules:
         "allow". Raises FailedPreconditionError (SCHEDULE_BUSY) during another backfill."""
         return self._loop.run(self._inner.backfill(name, start, end, timeout_ms=timeout_ms))
 
-    def cancel_backfill(self, name: str, *, timeout_ms: int | None = None) -> None:
+    def cancel_backfill(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Start no more runs of the backfill in progress, if there is one."""
         self._loop.run(self._inner.cancel_backfill(name, timeout_ms=timeout_ms))
 
-    def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
+    def delete(self, name: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a schedule. Existing runs continue."""
         self._loop.run(self._inner.delete(name, timeout_ms=timeout_ms))

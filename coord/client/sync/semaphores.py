@@ -9,6 +9,7 @@ import builtins
 import contextlib
 from collections.abc import Iterator
 
+from coord.client.durations import Duration
 from coord.client.primitives import semaphores as _async
 from coord.client.sync.by_hand.locks import LockGrant
 from coord.client.sync.loop import BlockingLoop
@@ -27,7 +28,7 @@ class Semaphores:
         self._inner = inner
 
     def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, name: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> LockInfo | None:
         """Return the first 100 holders and waiters of a name, or None if it has neither."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
@@ -39,7 +40,7 @@ class Semaphores:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[LockInfo]:
         """Return up to `limit` names that are in use and start with `prefix`, sorted and starting
         after the name `after`."""
@@ -54,8 +55,8 @@ class Semaphores:
         *,
         permits: int = 1,
         holder: str | None = None,
-        wait_ms: int = 0,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 0,
+        timeout_ms: Duration | None = None,
     ) -> LockGrant | None:
         """Take `permits` of the semaphore's `limit` permits, waiting in arrival order for up to
         `wait_ms`. Returns None if they are not free by then. The permits are released when the
@@ -67,7 +68,7 @@ class Semaphores:
         )
         return LockGrant(self._loop, found) if found is not None else None
 
-    def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
+    def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Release the permits of a grant. This fails if they were already lost."""
         self._loop.run(self._inner.release(grant.inner, timeout_ms=timeout_ms))
 
@@ -79,8 +80,8 @@ class Semaphores:
         *,
         permits: int = 1,
         holder: str | None = None,
-        wait_ms: int = 30_000,
-        timeout_ms: int | None = None,
+        wait_ms: Duration = 30_000,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[LockGrant]:
         """Hold permits for the duration of a `with` block. Raises LockNotAcquiredError if they are
         not free within `wait_ms`."""

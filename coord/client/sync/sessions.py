@@ -8,6 +8,7 @@ from __future__ import annotations
 import builtins
 
 from coord.client import sessions as _async
+from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
 from coord.client.types import SessionInfo
@@ -29,7 +30,7 @@ class Sessions:
         after: int = 0,
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[SessionInfo]:
         """Return up to `limit` sessions sorted by ID, starting after the ID `after`. `kind` filters
         them to "client" or "worker"."""
@@ -37,12 +38,12 @@ class Sessions:
             self._inner.list(kind, limit, after, stale=stale, timeout_ms=timeout_ms)
         )
 
-    def keep_alive(self, session_id: int, *, timeout_ms: int | None = None) -> int:
+    def keep_alive(self, session_id: int, *, timeout_ms: Duration | None = None) -> int:
         """Restart the TTL of any session, and return the TTL. A client renews its own session
         automatically. Raises SessionExpiredError if the session has ended."""
         return self._loop.run(self._inner.keep_alive(session_id, timeout_ms=timeout_ms))
 
-    def close(self, session_id: int, *, timeout_ms: int | None = None) -> None:
+    def close(self, session_id: int, *, timeout_ms: Duration | None = None) -> None:
         """Close any session immediately, such as a stuck worker's. Its locks are released and its
         tasks are requeued. Raises SessionExpiredError if the session has already ended."""
         self._loop.run(self._inner.close(session_id, timeout_ms=timeout_ms))

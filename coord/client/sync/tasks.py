@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Unpack
 
 from coord.client.approval_types import TaskApproval
+from coord.client.durations import Duration
 from coord.client.family_types import Parent
 from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
@@ -46,7 +47,7 @@ class Tasks:
         self._inner = inner
 
     def set_priority(
-        self, task_id: str, priority: int, *, timeout_ms: int | None = None
+        self, task_id: str, priority: int, *, timeout_ms: Duration | None = None
     ) -> TaskState:
         """Change the priority of an unfinished task, or of its whole gang, and return its state.
         Higher values run first. A running task is not interrupted: the priority applies when it is
@@ -61,7 +62,7 @@ class Tasks:
         decidable: bool = False,
         limit: int | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[TaskApproval]:
         """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
         all queues that the caller may read. With `decidable`, return only what the caller may
@@ -78,7 +79,12 @@ class Tasks:
         )
 
     def wait_for_approval(
-        self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+        self,
+        task_id: str,
+        name: str,
+        *,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> TaskApproval:
         """Poll until a task has a pending request for this approval, and return the oldest. Raises
         FailedPreconditionError if the task finishes first, and DeadlineError after `wait_ms`."""
@@ -86,7 +92,9 @@ class Tasks:
             self._inner.wait_for_approval(task_id, name, wait_ms=wait_ms, timeout_ms=timeout_ms)
         )
 
-    def approval_content(self, approval: TaskApproval, *, timeout_ms: int | None = None) -> Any:
+    def approval_content(
+        self, approval: TaskApproval, *, timeout_ms: Duration | None = None
+    ) -> Any:
         """Return the whole content of a request for approval, as bytes or plain JSON data."""
         return self._loop.run(self._inner.approval_content(approval, timeout_ms=timeout_ms))
 
@@ -99,7 +107,7 @@ class Tasks:
         request_id: int = 0,
         by: str = "",
         reason: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
         the `request_id` that the person saw, so that the decision cannot apply to a newer request
@@ -120,7 +128,7 @@ class Tasks:
         )
 
     def heartbeat(
-        self, items: Sequence[HeartbeatItem], *, timeout_ms: int | None = None
+        self, items: Sequence[HeartbeatItem], *, timeout_ms: Duration | None = None
     ) -> builtins.list[ItemResult]:
         """Renew leases, store checkpoints and report progress. Returns one result per item, in
         order, and raises only if the whole request fails."""
@@ -133,7 +141,7 @@ class Tasks:
         *,
         charges: Mapping[str, int] | None = None,
         commit: Commit | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Complete a task and commit its result. Raises StaleFencingTokenError if the caller no
         longer holds the lease.
@@ -153,10 +161,10 @@ class Tasks:
         key: str,
         signals: Sequence[str] = (),
         *,
-        wait_ms: int | None = None,
+        wait_ms: Duration | None = None,
         keep_concurrency: bool = False,
         journal_length: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Suspend a task until one of `signals` arrives or `wait_ms` elapses. `agentnode` calls
         this for `ctx.wait` and `ctx.sleep`.
@@ -185,7 +193,7 @@ class Tasks:
         self,
         items: Sequence[tuple[ClaimedTask | TaskHandle, bytes]],
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[ItemResult]:
         """Complete several tasks. Returns one result per item, in order, and raises only if the
         whole request fails."""
@@ -197,11 +205,11 @@ class Tasks:
         error: str,
         *,
         retryable: bool = True,
-        retry_after_ms: int | None = None,
+        retry_after_ms: Duration | None = None,
         error_class: ErrorClass | None = None,
         charges: Mapping[str, int] | None = None,
         fault: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Report a failed attempt. The `state` of the result shows what happened to the task.
 
@@ -226,11 +234,11 @@ class Tasks:
         self,
         task: ClaimedTask | TaskHandle,
         *,
-        delay_ms: int = 0,
+        delay_ms: Duration = 0,
         reason: str = "",
         rejected_by: str = "",
         restart: pb.Restart | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Return a task to its queue without counting the attempt. `explain` shows `reason` until
         the task is claimed again.
@@ -256,7 +264,7 @@ class Tasks:
         payload: bytes = b"",
         *,
         refuse_infeasible: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
         **options: Unpack[TaskOptions],
     ) -> SubmittedTask:
         """Submit a task. See `TaskSpec` for the options.
@@ -281,7 +289,7 @@ class Tasks:
         refuse_infeasible: bool = False,
         parent: Parent | None = None,
         version: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit several tasks in order. A batch of up to 1,000 tasks, 1,000 labels and keys, and 4
         MiB is accepted atomically. Larger submissions are split into batches; if one fails, the
@@ -305,7 +313,7 @@ class Tasks:
         tasks: Sequence[TaskSpec],
         *,
         refuse_infeasible: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit a gang of 2 to 128 tasks, which start together once there is a free slot for each.
         They must share a queue, and may differ only in `payload`, `idempotency_key` and `labels`.
@@ -323,10 +331,10 @@ class Tasks:
         queues: Sequence[str],
         *,
         max_tasks: int = 1,
-        lease_ttl_ms: int = 15_000,
-        wait_ms: int = 0,
+        lease_ttl_ms: Duration = 15_000,
+        wait_ms: Duration = 0,
         worker: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[ClaimedTask]:
         """Lease up to `max_tasks` tasks, waiting up to `wait_ms` for the first one. The result is
         empty if none are available. `timeout_ms` is added to `wait_ms`.
@@ -351,7 +359,7 @@ class Tasks:
         omit_payload: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Task:
         """Return a task. Raises NotFoundError if it does not exist or was purged. With
         `omit_large`, a short note replaces a payload or result of more than 1 MiB."""
@@ -375,7 +383,7 @@ class Tasks:
         omit_payload: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
         empty filter matches all tasks. `omit_large` works as in `get`."""
@@ -404,7 +412,7 @@ class Tasks:
         parked: bool = False,
         limit: int = 100,
         before: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> TaskPage:
         """Return the newest tasks that meet all conditions, without their payloads and results.
         `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
@@ -426,7 +434,11 @@ class Tasks:
         )
 
     def wait(
-        self, task_ids: Sequence[str], *, omit_payload: bool = False, timeout_ms: int | None = None
+        self,
+        task_ids: Sequence[str],
+        *,
+        omit_payload: bool = False,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Task]:
         """Wait for all of the tasks to finish, and return them in the given order. On timeout, they
         are returned in their current state, so check `finished`. Raises NotFoundError if a task
@@ -442,9 +454,9 @@ class Tasks:
         self,
         task_ids: Sequence[str],
         *,
-        wait_ms: int | None = None,
+        wait_ms: Duration | None = None,
         omit_payload: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[Task]:
         """Yield the tasks as they finish. Raises DeadlineError if they have not all finished within
         `wait_ms` (default: no limit), and NotFoundError if a task does not exist. `timeout_ms`
@@ -455,7 +467,7 @@ class Tasks:
             )
         )
 
-    def result(self, task_id: str, timeout_ms: int | None = None) -> bytes:
+    def result(self, task_id: str, timeout_ms: Duration | None = None) -> bytes:
         """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
         cancelled, and DeadlineError on timeout."""
         return self._loop.run(self._inner.result(task_id, timeout_ms))
@@ -465,7 +477,7 @@ class Tasks:
         task_id: str,
         *,
         after: OutputChunk | tuple[int, int] | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[OutputEvent]:
         """Yield a task's output as its handler emits it, followed by an OutputEnd:
 
@@ -483,12 +495,14 @@ class Tasks:
             self._inner.stream(task_id, after=after, timeout_ms=timeout_ms)
         )
 
-    def cancel(self, task_id: str, reason: str = "", *, timeout_ms: int | None = None) -> TaskState:
+    def cancel(
+        self, task_id: str, reason: str = "", *, timeout_ms: Duration | None = None
+    ) -> TaskState:
         """Cancel a task and return its state. If a worker holds the task, its fencing token becomes
         stale."""
         return self._loop.run(self._inner.cancel(task_id, reason, timeout_ms=timeout_ms))
 
-    def retry(self, task_id: str, *, timeout_ms: int | None = None) -> TaskState:
+    def retry(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
         """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. If
         it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and its
         dead letters are delivered again."""
@@ -501,7 +515,7 @@ class Tasks:
         after: int,
         payload: bytes | None = None,
         idempotency_key: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> SubmittedTask:
         """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
         side effects are not repeated. The source task can be in any state and is not changed.
@@ -517,7 +531,7 @@ class Tasks:
             )
         )
 
-    def preview_resolve(self, task_id: str, *, timeout_ms: int | None = None) -> RunChange:
+    def preview_resolve(self, task_id: str, *, timeout_ms: Duration | None = None) -> RunChange:
         """Return what `resolve` would do with a task, without changing it. Raises
         FailedPreconditionError if the task is not parked, or is parked for its payload."""
         return self._loop.run(self._inner.preview_resolve(task_id, timeout_ms=timeout_ms))
@@ -528,7 +542,7 @@ class Tasks:
         *,
         keep: bool = False,
         rerun: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RunChange:
         """Continue a task that is parked because its code or configuration has changed. With
         `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
@@ -541,7 +555,7 @@ class Tasks:
             self._inner.resolve(task, keep=keep, rerun=rerun, timeout_ms=timeout_ms)
         )
 
-    def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None) -> int:
+    def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: Duration | None = None) -> int:
         """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
         return self._loop.run(self._inner.redrive(queue, limit, timeout_ms=timeout_ms))
 
@@ -552,7 +566,7 @@ class Tasks:
         value: object = None,
         *,
         signal_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Send a signal to a task. Bytes are sent unchanged, and other values as JSON. Returns
         whether the handler was waiting for it in `ctx.wait`; if not, the signal is buffered until
@@ -566,7 +580,7 @@ class Tasks:
         )
 
     def explain(
-        self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, task_id: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> TaskExplanation:
         """Explain why a task is not running."""
         return self._loop.run(self._inner.explain(task_id, stale=stale, timeout_ms=timeout_ms))

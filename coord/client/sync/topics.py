@@ -45,7 +45,7 @@ class Topics:
         drop_acknowledged: bool | None = None,
         dedupe_ms: Duration | None = None,
         expire_after_ms: Duration | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Create a topic and return True, or change the given settings of an existing one.
 
@@ -69,13 +69,13 @@ class Topics:
             )
         )
 
-    def delete(self, topic: str, *, timeout_ms: int | None = None) -> bool:
+    def delete(self, topic: str, *, timeout_ms: Duration | None = None) -> bool:
         """Delete a topic with its messages and subscriptions, and return whether it existed. Its
         readers and consumers get NotFoundError."""
         return self._loop.run(self._inner.delete(topic, timeout_ms=timeout_ms))
 
     def get(
-        self, topic: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, topic: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> TopicInfo:
         """Return a topic, with the lag of each subscription. Raises NotFoundError."""
         return self._loop.run(self._inner.get(topic, stale=stale, timeout_ms=timeout_ms))
@@ -87,7 +87,7 @@ class Topics:
         limit: int | None = None,
         after: str = "",
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[TopicInfo]:
         """Return up to `limit` topics (default: all) in order of their names, starting after the
         name `after`. `timeout_ms` applies to each page."""
@@ -105,7 +105,7 @@ class Topics:
         headers: Mapping[str, str] | None = None,
         expected_offset: int | None = None,
         create: bool = True,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Published:
         """Append a message and return its offset. Bytes are stored as they are, and any other
         `value` as JSON, up to 64 MiB. A missing topic is created, unless `create` is false.
@@ -128,7 +128,7 @@ class Topics:
         )
 
     def publish_many(
-        self, messages: Iterable[NewMessage], *, timeout_ms: int | None = None
+        self, messages: Iterable[NewMessage], *, timeout_ms: Duration | None = None
     ) -> builtins.list[Published]:
         """Append up to 1,000 messages to one or more topics, in order: all of them, or none."""
         return self._loop.run(self._inner.publish_many(messages, timeout_ms=timeout_ms))
@@ -143,7 +143,7 @@ class Topics:
         wait_ms: Duration | None = 0,
         topic_id: int = 0,
         omit_values: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> MessagePage:
         """Return up to `limit` messages from `offset` (default: the oldest), or with `from_end`
         only new ones. A page has at most 1,000 messages and about 2 MiB. If there is no message
@@ -171,7 +171,7 @@ class Topics:
         *,
         from_end: bool = False,
         topic_id: int = 0,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[TopicMessage]:
         """Yield every message from `offset` in order, and wait for new ones. Once it has started,
         it outlasts failovers and outages. It never skips a message: like `read`, it raises
@@ -196,7 +196,7 @@ class Topics:
         max_pending: int | None = None,
         ordered: bool | None = None,
         dead_letter_ms: Duration | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Create a durable subscription and return True, or change the given settings of an
         existing one, which keeps its position. A new one starts at `offset` (default: the oldest
@@ -224,7 +224,9 @@ class Topics:
             )
         )
 
-    def unsubscribe(self, topic: str, subscription: str, *, timeout_ms: int | None = None) -> bool:
+    def unsubscribe(
+        self, topic: str, subscription: str, *, timeout_ms: Duration | None = None
+    ) -> bool:
         """Delete a subscription with its position and dead letters, and return whether it existed.
         A consumer that merely stops does not need to call this."""
         return self._loop.run(self._inner.unsubscribe(topic, subscription, timeout_ms=timeout_ms))
@@ -237,7 +239,7 @@ class Topics:
         *,
         wait_ms: Duration | None = 0,
         ack: Iterable[Delivery] = (),
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Delivery]:
         """Return up to `max_messages` deliveries. If none is ready, wait up to `wait_ms` for one,
         or indefinitely if that is None. Raises NotFoundError.
@@ -251,7 +253,12 @@ class Topics:
         )
 
     def consume(
-        self, topic: str, subscription: str, *, prefetch: int = 1, timeout_ms: int | None = None
+        self,
+        topic: str,
+        subscription: str,
+        *,
+        prefetch: int = 1,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[Delivery]:
         """Yield the deliveries of a subscription, fetching up to `prefetch` at a time. Once it has
         started, it outlasts failovers and outages.
@@ -265,14 +272,14 @@ class Topics:
         )
 
     def ack(
-        self, deliveries: Delivery | Iterable[Delivery], *, timeout_ms: int | None = None
+        self, deliveries: Delivery | Iterable[Delivery], *, timeout_ms: Duration | None = None
     ) -> None:
         """Acknowledge one or more deliveries. Raises StaleFencingTokenError if a message has been
         delivered again since; the others are still acknowledged."""
         self._loop.run(self._inner.ack(deliveries, timeout_ms=timeout_ms))
 
     def dispatch(
-        self, pairs: Sequence[tuple[Delivery, TaskSpec]], *, timeout_ms: int | None = None
+        self, pairs: Sequence[tuple[Delivery, TaskSpec]], *, timeout_ms: Duration | None = None
     ) -> builtins.list[str]:
         """Acknowledge each delivery and submit its task in one atomic write, and return the task
         IDs. If a message was already acknowledged or delivered again, the call fails with
@@ -285,7 +292,7 @@ class Topics:
         error: str = "",
         *,
         delay_ms: Duration | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Report that processing failed. The message is delivered again after the backoff, or after
         `delay_ms`, unless it has reached its delivery limit. Raises StaleFencingTokenError."""
@@ -296,18 +303,20 @@ class Topics:
         delivery: Delivery,
         ack_wait_ms: Duration | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Restart the ack wait of a delivery, optionally with another length. Raises
         StaleFencingTokenError if it has already expired."""
         self._loop.run(self._inner.extend(delivery, ack_wait_ms, timeout_ms=timeout_ms))
 
-    def reject(self, delivery: Delivery, error: str = "", *, timeout_ms: int | None = None) -> None:
+    def reject(
+        self, delivery: Delivery, error: str = "", *, timeout_ms: Duration | None = None
+    ) -> None:
         """Make a message a dead letter without further deliveries. Raises
         StaleFencingTokenError."""
         self._loop.run(self._inner.reject(delivery, error, timeout_ms=timeout_ms))
 
-    def release(self, delivery: Delivery, *, timeout_ms: int | None = None) -> None:
+    def release(self, delivery: Delivery, *, timeout_ms: Duration | None = None) -> None:
         """Return a message that you have not processed. It can be delivered again immediately, and
         this delivery does not count. Raises StaleFencingTokenError."""
         self._loop.run(self._inner.release(delivery, timeout_ms=timeout_ms))
@@ -320,7 +329,7 @@ class Topics:
         limit: int | None = None,
         after_offset: int = 0,
         omit_values: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[DeadLetter]:
         """Return up to `limit` dead letters (None: all) in order of their offsets."""
         return self._loop.run(
@@ -340,7 +349,7 @@ class Topics:
         subscription: str,
         offsets: Iterable[int] | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, each with a new count of
         attempts, and return how many there were. Other subscriptions are not affected."""
@@ -354,7 +363,7 @@ class Topics:
         subscription: str,
         offsets: Iterable[int] | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Delete the dead letters at `offsets` (default: all), and return how many there were."""
         return self._loop.run(

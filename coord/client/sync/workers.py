@@ -9,6 +9,7 @@ import builtins
 from collections.abc import Mapping, Sequence
 
 from coord.client import workers as _async
+from coord.client.durations import Duration
 from coord.client.scheduling_types import WorkerExplanation, WorkerInfo
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -31,7 +32,7 @@ class Workers:
         resources: Mapping[str, int] | None = None,
         slots: int | None = None,
         version: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Declare this client's capabilities as a worker, replacing any earlier offer: the task
         `types` that it handles (default: all), its `labels`, and its `resources` in whole units.
@@ -51,23 +52,23 @@ class Workers:
             )
         )
 
-    def drain(self, session_id: int, *, timeout_ms: int | None = None) -> None:
+    def drain(self, session_id: int, *, timeout_ms: Duration | None = None) -> None:
         """Stop assigning tasks to a worker. It keeps the tasks that it holds. Raises
         SessionExpiredError if the worker does not exist."""
         self._loop.run(self._inner.drain(session_id, timeout_ms=timeout_ms))
 
-    def resume(self, session_id: int, *, timeout_ms: int | None = None) -> None:
+    def resume(self, session_id: int, *, timeout_ms: Duration | None = None) -> None:
         """Resume assigning tasks to a drained worker."""
         self._loop.run(self._inner.resume(session_id, timeout_ms=timeout_ms))
 
     def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[WorkerInfo]:
         """Return all workers, sorted by session ID."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def explain(
-        self, session_id: int, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, session_id: int, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> WorkerExplanation:
         """Explain why a worker receives no tasks, by listing what blocks the ready tasks in each of
         its queues."""

@@ -9,6 +9,7 @@ import builtins
 from collections.abc import Iterable, Iterator, Mapping
 
 from coord.client.deployment_types import AppVersion, UpgradeResult
+from coord.client.durations import Duration
 from coord.client.family_types import Parent
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -45,14 +46,16 @@ class Workflows:
         self._loop = loop
         self._inner = inner
 
-    def put(self, definition: NewDefinition, *, timeout_ms: int | None = None) -> StoredDefinition:
+    def put(
+        self, definition: NewDefinition, *, timeout_ms: Duration | None = None
+    ) -> StoredDefinition:
         """Store a definition and its dependencies, identified by digest. Accepts the same forms of
         definition as `start`. The call is idempotent. Raises InvalidArgumentError or
         DefinitionError if the definition is invalid."""
         return self._loop.run(self._inner.put(definition, timeout_ms=timeout_ms))
 
     def get_definition(
-        self, definition: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, definition: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> DefinitionInfo:
         """Return a definition by digest, or the latest one with a given name. Raises NotFoundError
         if it does not exist."""
@@ -66,7 +69,7 @@ class Workflows:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[DefinitionInfo]:
         """Return the latest definition for up to `limit` names, sorted by name and starting after
         the name `after`."""
@@ -74,19 +77,19 @@ class Workflows:
             self._inner.list_definitions(limit, after, stale=stale, timeout_ms=timeout_ms)
         )
 
-    def delete_definition(self, digest: str, *, timeout_ms: int | None = None) -> None:
+    def delete_definition(self, digest: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a definition. Workflows that were started with it are not affected. Raises
         NotFoundError if it does not exist."""
         self._loop.run(self._inner.delete_definition(digest, timeout_ms=timeout_ms))
 
     def pause(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> WorkflowState:
         """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
         return self._loop.run(self._inner.pause(workflow_id, reason, timeout_ms=timeout_ms))
 
     def resume(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> WorkflowState:
         """Resume a paused workflow."""
         return self._loop.run(self._inner.resume(workflow_id, reason, timeout_ms=timeout_ms))
@@ -96,8 +99,8 @@ class Workflows:
         workflow_id: str,
         reason: str = "",
         *,
-        grace_ms: int = 0,
-        timeout_ms: int | None = None,
+        grace_ms: Duration = 0,
+        timeout_ms: Duration | None = None,
     ) -> WorkflowState:
         """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
         10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
@@ -107,7 +110,7 @@ class Workflows:
         )
 
     def skip(
-        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> NodeState:
         """Skip an unfinished node. Nodes that depend on its success are skipped too."""
         return self._loop.run(self._inner.skip(workflow_id, node, reason, timeout_ms=timeout_ms))
@@ -121,7 +124,7 @@ class Workflows:
         facts: Mapping[str, FactValue] | None = None,
         items: Iterable[object] = (),
         reason: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NodeState:
         """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
         bytes are sent unchanged, and other values as JSON."""
@@ -144,10 +147,10 @@ class Workflows:
         *,
         workflow_id: str = "",
         attributes: Mapping[str, FactValue] | None = None,
-        retention_ms: int = 0,
+        retention_ms: Duration = 0,
         parent: Parent | None = None,
         version: AppVersion | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> StartedWorkflow:
         """Start a workflow.
 
@@ -186,7 +189,7 @@ class Workflows:
         without_nodes: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Workflow:
         """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
         purged. With `omit_large`, an input or result of more than 1 MiB is not downloaded, and a
@@ -210,7 +213,7 @@ class Workflows:
         limit: int | None = None,
         before: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Workflow]:
         """Return workflows, newest first, without their nodes and results.
 
@@ -233,8 +236,8 @@ class Workflows:
         self,
         workflow_id: str,
         *,
-        wait_ms: int | None = None,
-        timeout_ms: int | None = None,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
         for_handlers: bool = False,
     ) -> Workflow:
         """Wait for a workflow to finish, and return it without its nodes. With `for_handlers`, also
@@ -253,9 +256,9 @@ class Workflows:
         self,
         workflow_id: str,
         *,
-        interval_ms: int = 200,
+        interval_ms: Duration = 200,
         omit_large: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[Workflow]:
         """Yield a workflow with its nodes, first in its current state and then after each change,
         until it finishes. Raises NotFoundError if the workflow does not exist.
@@ -270,7 +273,11 @@ class Workflows:
         )
 
     def result(
-        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+        self,
+        workflow_id: str,
+        *,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bytes:
         """Wait for a workflow's result and return it.
 
@@ -290,7 +297,7 @@ class Workflows:
         limit: int | None = None,
         task: ClaimedTask | TaskHandle | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[bytes | None]:
         """Return a node's current results, starting at index `first`. The default node is the
         workflow's output. A map has one result per task, in item order, with None for tasks that
@@ -321,7 +328,7 @@ class Workflows:
         task: ClaimedTask | TaskHandle | None = None,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Iterator[bytes | None]:
         """Like `results`, but yield the results and keep only one page in memory at a time.
         `omit_large` works as in `get`."""
@@ -345,7 +352,7 @@ class Workflows:
         after: int = 0,
         limit: int | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[WorkflowEvent]:
         """Return a workflow's events, oldest first, starting after event number `after`. A very
         long history loses events from the middle, which shows as a gap in the numbers."""
@@ -356,7 +363,7 @@ class Workflows:
         )
 
     def explain(
-        self, workflow_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, workflow_id: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> WorkflowExplanation:
         """Explain what the nodes that are neither finished nor running are waiting for. Covers up
         to 100 nodes."""
@@ -370,7 +377,7 @@ class Workflows:
         decidable: bool = False,
         workflow_id: str = "",
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[PendingDecision]:
         """Return pending human decisions, newest workflow first: open approvals, and dead tasks
         with `on_exhausted: ask`. `name` filters by definition name. With `decidable`, return only
@@ -393,7 +400,7 @@ class Workflows:
         value: object = None,
         *,
         signal_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Send a signal to a workflow, which buffers it until a node consumes it. To make resending
         safe, for example after a crash, pass a unique `signal_id`. Returns False if the signal was
@@ -408,8 +415,8 @@ class Workflows:
         workflow_id: str,
         node: str,
         *,
-        wait_ms: int | None = None,
-        timeout_ms: int | None = None,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> WorkflowNode:
         """Wait until an approval is open and can accept `decide`, then return it with its question.
 
@@ -428,7 +435,7 @@ class Workflows:
         approve: bool,
         answer: object = b"",
         by: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NodeState:
         """Approve or reject an approval, and return its node's state, which stays OPEN while more
         decisions are needed. `by` names the approver; a secured cluster uses the authenticated
@@ -444,7 +451,7 @@ class Workflows:
         )
 
     def retry(
-        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> NodeState:
         """Run a node again and return its state. Use a path such as "part/build" for a node in the
         child workflow of node "part".
@@ -455,7 +462,9 @@ class Workflows:
         alternative."""
         return self._loop.run(self._inner.retry(workflow_id, node, reason, timeout_ms=timeout_ms))
 
-    def redrive(self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None) -> int:
+    def redrive(
+        self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
+    ) -> int:
         """Resume a failed or timed-out workflow, keeping what succeeded. Failed and cancelled nodes
         run again with the same task IDs and journals. In a running workflow, retry all dead tasks
         that are waiting for a decision. Child workflows are included in both cases.
@@ -473,7 +482,7 @@ class Workflows:
         new_id: str = "",
         input: object = None,  # noqa: A002
         definition: AnyDefinition | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> StartedWorkflow:
         """Start a new workflow that reuses this one's results, but reruns `node` and everything
         that depends on it. Nodes that were compensated or did not succeed also run again. The
@@ -497,7 +506,7 @@ class Workflows:
         )
 
     def upgrade(
-        self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: int | None = None
+        self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: Duration | None = None
     ) -> str:
         """Switch a running workflow to another definition, in any form that `start` accepts, and
         return its digest.
@@ -514,7 +523,7 @@ class Workflows:
         *,
         attributes: Mapping[str, FactValue | Between] | None = None,
         dry_run: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[UpgradeResult]:
         """Upgrade all running and paused workflows with the definition's name, newest first.
         `state` and `attributes` filter them as in `list`, and `dry_run` only returns the matches.

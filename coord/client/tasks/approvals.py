@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 from coord.client.approval_types import TaskApproval
 from coord.client.blobs.large_values import upload_value
 from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
 from coord.client.journal import Journal, call_message, recorded_entry
 from coord.client.journal_types import JournalCall, JournalEntry
 from coord.client.mailboxes.calls import write
@@ -21,6 +22,7 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DeadlineError, FailedPreconditionError
 from coord.client.transport.retry import end_of_wait
 from coord.client.transport.stale import Stale
+from coord.durations import backoff
 from coord.pb import wait_pb2 as pb
 from coord.pb.common_pb2 import RequestHeader
 from coord.pb.task_pb2 import GetTaskRequest
@@ -65,7 +67,7 @@ class TaskApprovals:
         decidable: bool = False,
         limit: int | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[TaskApproval]:
         """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
         all queues that the caller may read. With `decidable`, return only what the caller may
@@ -83,11 +85,16 @@ class TaskApprovals:
         )
 
     async def wait_for_approval(
-        self, task_id: str, name: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+        self,
+        task_id: str,
+        name: str,
+        *,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> TaskApproval:
         """Poll until a task has a pending request for this approval, and return the oldest. Raises
         FailedPreconditionError if the task finishes first, and DeadlineError after `wait_ms`."""
-        end, pause_ms = end_of_wait(wait_ms), _FIRST_PAUSE_MS
+        end, pause_ms = end_of_wait(to_ms(wait_ms)), _FIRST_PAUSE_MS
         get = GetTaskRequest(task_id=task_id, omit_payload=True, accept_pointers=True)
         while True:
             for one in reversed(await self.approvals(task_id, timeout_ms=timeout_ms)):
@@ -102,10 +109,10 @@ class TaskApprovals:
                 text = f"task {task_id} did not request approval {name!r} in time"
                 raise DeadlineError(text, "DEADLINE_EXCEEDED", retryable=True)
             await asyncio.sleep(min(pause_ms, left_ms) / 1_000)
-            pause_ms = min(2 * pause_ms, _LONGEST_PAUSE_MS)
+            pause_ms = backoff(pause_ms, _LONGEST_PAUSE_MS)
 
     async def approval_content(
-        self, approval: TaskApproval, *, timeout_ms: int | None = None
+        self, approval: TaskApproval, *, timeout_ms: Duration | None = None
     ) -> Any:
         """Return the whole content of a request for approval, as bytes or plain JSON data."""
         data = (await stored_content(Journal(self._core), approval, timeout_ms=timeout_ms)).outcome
@@ -120,7 +127,7 @@ class TaskApprovals:
         request_id: int = 0,
         by: str = "",
         reason: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
         the `request_id` that the person saw, so that the decision cannot apply to a newer request

@@ -18,6 +18,7 @@ from coord.client.tasks.output_reader import Reader
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.types import TaskState
+from coord.durations import backoff
 from coord.pb import output_pb2 as pb
 
 READ_OUTPUT: Final = ClientMethod(
@@ -81,7 +82,7 @@ class DurableReading:
                 yield OutputGap(piece.number - self._number - 1)
                 break
             await asyncio.sleep(pause_s)
-            pause_s = min(max(2 * pause_s, _POLL_S[0]), _POLL_S[1])
+            pause_s = backoff(pause_s, _POLL_S[1]) or _POLL_S[0]
             async for event in self._read_stored():
                 yield event
         if self._is_new(piece):

@@ -7,7 +7,6 @@ goes on there from its position.
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, Final
@@ -28,7 +27,7 @@ from coord.client.transport.errors import (
     from_status,
 )
 from coord.client.transport.reading import is_final, read_message, stream_ended
-from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, BACKOFF_MIN_S
+from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, retry_pause_s
 from coord.pb import output_pb2 as pb
 
 PATH: Final = "/coord.v1.Output/Follow"
@@ -104,8 +103,7 @@ class Following:
             for reader in self._readers.values():
                 reader.lose_contact(error, is_final=is_final(error))
             failures = 0 if in_contact else failures + 1
-            ceiling_s = min(BACKOFF_MIN_S * 2 ** min(failures, 10), BACKOFF_MAX_S)
-            await asyncio.sleep(random.uniform(ceiling_s / 2, ceiling_s))
+            await asyncio.sleep(retry_pause_s(failures))
 
     async def _serve(self, connection: Connection) -> tuple[CoordError, bool]:
         """Serve a stream until it ends. Return the reason, and whether the node has answered."""

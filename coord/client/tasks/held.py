@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import checked, groups, item_results, journal_entry, size_of
@@ -47,7 +48,7 @@ class HeldTasks:
         self._releases: Batcher[pb.ReleaseItem, ItemResult] = Batcher(self._send_release)
 
     async def heartbeat(
-        self, items: Sequence[HeartbeatItem], *, timeout_ms: int | None = None
+        self, items: Sequence[HeartbeatItem], *, timeout_ms: Duration | None = None
     ) -> list[ItemResult]:
         """Renew leases, store checkpoints and report progress. Returns one result per item, in
         order, and raises only if the whole request fails."""
@@ -69,7 +70,7 @@ class HeldTasks:
         *,
         charges: Mapping[str, int] | None = None,
         commit: Commit | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Complete a task and commit its result. Raises StaleFencingTokenError if the caller no
         longer holds the lease.
@@ -93,10 +94,10 @@ class HeldTasks:
         key: str,
         signals: Sequence[str] = (),
         *,
-        wait_ms: int | None = None,
+        wait_ms: Duration | None = None,
         keep_concurrency: bool = False,
         journal_length: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Suspend a task until one of `signals` arrives or `wait_ms` elapses. `agentnode` calls
         this for `ctx.wait` and `ctx.sleep`.
@@ -118,7 +119,7 @@ class HeldTasks:
                 fencing_token=task.fencing_token,
                 key=key,
                 signals=signals,
-                timeout_ms=wait_ms,
+                timeout_ms=to_ms(wait_ms),
                 keep_concurrency=keep_concurrency,
                 journal_length=journal_length,
             )
@@ -130,7 +131,7 @@ class HeldTasks:
         self,
         items: Sequence[tuple[ClaimedTask | TaskHandle, bytes]],
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> list[ItemResult]:
         """Complete several tasks. Returns one result per item, in order, and raises only if the
         whole request fails."""
@@ -146,11 +147,11 @@ class HeldTasks:
         error: str,
         *,
         retryable: bool = True,
-        retry_after_ms: int | None = None,
+        retry_after_ms: Duration | None = None,
         error_class: ErrorClass | None = None,
         charges: Mapping[str, int] | None = None,
         fault: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Report a failed attempt. The `state` of the result shows what happened to the task.
 
@@ -165,7 +166,7 @@ class HeldTasks:
             fencing_token=task.fencing_token,
             error=error,
             retryable=retryable,
-            retry_after_ms=retry_after_ms,
+            retry_after_ms=to_ms(retry_after_ms),
             error_class=number,
             charges=charges,
             fault=fault,
@@ -176,11 +177,11 @@ class HeldTasks:
         self,
         task: ClaimedTask | TaskHandle,
         *,
-        delay_ms: int = 0,
+        delay_ms: Duration = 0,
         reason: str = "",
         rejected_by: str = "",
         restart: pb.Restart | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Return a task to its queue without counting the attempt. `explain` shows `reason` until
         the task is claimed again.
@@ -192,7 +193,7 @@ class HeldTasks:
         message = pb.ReleaseItem(
             task_id=task.task_id,
             fencing_token=task.fencing_token,
-            delay_ms=delay_ms,
+            delay_ms=to_ms(delay_ms),
             reason=reason,
             rejected_by=rejected_by,
             restart=restart,
@@ -209,13 +210,16 @@ class HeldTasks:
         await asyncio.gather(*(batcher.close() for batcher in batchers))
 
     async def _ask_item(
-        self, batcher: Batcher[Any, ItemResult], message: Any, timeout_ms: int | None
+        self, batcher: Batcher[Any, ItemResult], message: Any, timeout_ms: Duration | None
     ) -> ItemResult:
         deadline = self._core.deadline(timeout_ms)
         return (await batcher.ask((message,), size_of(message), deadline))[0]
 
     async def _ask_items(
-        self, batcher: Batcher[Any, ItemResult], messages: Sequence[Any], timeout_ms: int | None
+        self,
+        batcher: Batcher[Any, ItemResult],
+        messages: Sequence[Any],
+        timeout_ms: Duration | None,
     ) -> list[ItemResult]:
         deadline = self._core.deadline(timeout_ms)
         done: list[ItemResult] = []

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import fields
 
 from coord.client.context import ClientContext
-from coord.client.durations import enum_number
+from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.paging import Pager
 from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.tasks.task_types import TaskType, list_types
@@ -50,7 +50,7 @@ class Queues:
         self._core = core
 
     async def list(
-        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[QueueInfo]:
         """Return all queues, sorted by name."""
         request = pb.ListQueuesRequest()
@@ -58,7 +58,7 @@ class Queues:
         return await pager.collect(LIST_QUEUES, request, "queues", _queue, after_queue="queue")
 
     async def get(
-        self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, queue: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> QueueInfo:
         """Return a queue. Raises NotFoundError if it does not exist."""
         request = pb.ListQueuesRequest(queue=queue)
@@ -69,14 +69,14 @@ class Queues:
         raise NotFoundError(f"queue {queue!r} not found", "QUEUE_NOT_FOUND")
 
     async def task_types(
-        self, queue: str = "", *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, queue: str = "", *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[TaskType]:
         """Return the task types that workers have declared in one queue or in all, sorted by queue,
         name and version. A task that is submitted by name gets their options."""
         return await list_types(self._core, queue, stale, timeout_ms)
 
     async def stats(
-        self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, queue: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> QueueStats:
         """Return how well a queue's workers are keeping up, and how many slots it could use. Raises
         NotFoundError if the queue does not exist."""
@@ -85,12 +85,16 @@ class Queues:
         return QueueStats(**{one.name: getattr(found, one.name) for one in fields(QueueStats)})
 
     async def activity(
-        self, window_ms: int = 300_000, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self,
+        window_ms: Duration = 300_000,
+        *,
+        stale: Stale | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[ActivityPoint]:
         """Return the throughput and backlog of all queues over the last `window_ms`, at most an
         hour, as up to 120 intervals, oldest first. Nodes record this in memory, so the series
         starts no earlier than the responding node did."""
-        request = activity_pb2.GetActivityRequest(window_ms=window_ms)
+        request = activity_pb2.GetActivityRequest(window_ms=to_ms(window_ms))
         reply = await self._core.read(ACTIVITY, request, timeout_ms, stale=stale)
         step_ms = reply.step_ms
         return [
@@ -98,11 +102,11 @@ class Queues:
             for p in reply.points
         ]
 
-    async def pause(self, queue: str, *, timeout_ms: int | None = None) -> None:
+    async def pause(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
         """Pause a queue. It still accepts tasks, but none can be claimed until it is resumed."""
         await self._pause(queue, True, timeout_ms)
 
-    async def resume(self, queue: str, *, timeout_ms: int | None = None) -> None:
+    async def resume(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
         """Resume a paused queue."""
         await self._pause(queue, False, timeout_ms)
 
@@ -116,12 +120,12 @@ class Queues:
         retries_per_minute: int | None = None,
         weights: Mapping[str, int] | None = None,
         order: OrderPolicy | None = None,
-        ageing_ms: int | None = None,
+        ageing_ms: Duration | None = None,
         speeds: Sequence[int] = (),
         fairness_charge: FairnessCharge | None = None,
         placement: PlacementPolicy | None = None,
         placement_seed: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Update the given settings of a queue, creating the queue if needed. For the quotas and
         `retries_per_minute`, 0 means unlimited. `weights` maps fairness keys to tenant shares; the
@@ -151,7 +155,7 @@ class Queues:
                 retries_per_minute=retries_per_minute,
                 weights=weights,
                 order=order_number,
-                ageing_ms=ageing_ms,
+                ageing_ms=to_ms(ageing_ms),
                 speeds=speeds,
                 fairness_charge=charge_number,
                 placement=placement_number,
@@ -161,7 +165,7 @@ class Queues:
         await self._core.write(SET_QUEUE, build, timeout_ms)
 
     async def delete(
-        self, queue: str, *, force: bool = False, timeout_ms: int | None = None
+        self, queue: str, *, force: bool = False, timeout_ms: Duration | None = None
     ) -> int:
         """Delete a queue and all of its tasks, and return the number of tasks deleted. `timeout_ms`
         applies to each underlying request. If the deletion is interrupted, call this again to
@@ -187,7 +191,7 @@ class Queues:
         *,
         type: str | None = None,  # noqa: A002 - as in TaskSpec
         payload: bytes | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Remove cached results and return their number: all of a queue, those of one task `type`,
         or that of one `payload` of the type. A payload above 1 MiB clears the whole type.
@@ -208,7 +212,7 @@ class Queues:
             if not reply.more:
                 return removed
 
-    async def _pause(self, queue: str, paused: bool, timeout_ms: int | None) -> None:
+    async def _pause(self, queue: str, paused: bool, timeout_ms: Duration | None) -> None:
         def build(header: common_pb2.RequestHeader) -> pb.PauseQueueRequest:
             return pb.PauseQueueRequest(header=header, queue=queue, paused=paused)
 
@@ -264,7 +268,7 @@ class TaskPriorities:
     _core: ClientContext
 
     async def set_priority(
-        self, task_id: str, priority: int, *, timeout_ms: int | None = None
+        self, task_id: str, priority: int, *, timeout_ms: Duration | None = None
     ) -> TaskState:
         """Change the priority of an unfinished task, or of its whole gang, and return its state.
         Higher values run first. A running task is not interrupted: the priority applies when it is

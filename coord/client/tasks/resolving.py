@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.journal import Journal
 from coord.client.journal_types import (
     CHANGED_REASON,
@@ -35,7 +36,7 @@ _TEXTS: Final = {
 }
 
 
-async def read_change(core: ClientContext, task: Task, timeout_ms: int | None) -> RunChange:
+async def read_change(core: ClientContext, task: Task, timeout_ms: Duration | None) -> RunChange:
     """Return what the latest note in the journal of a parked task says."""
     task_id, journal = task.task_id, Journal(core)
     if not task.parked.startswith(CHANGED_REASON):
@@ -86,7 +87,7 @@ def check_decision(keep: bool, rerun: bool) -> None:
 
 
 async def send_decision(
-    core: ClientContext, change: RunChange, rerun: bool, timeout_ms: int | None
+    core: ClientContext, change: RunChange, rerun: bool, timeout_ms: Duration | None
 ) -> None:
     """Resolve a task, unless its note is no longer that of `change`."""
 

@@ -10,6 +10,7 @@ from difflib import get_close_matches
 from typing import Any, Final
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.tasks.convert import spec_from
 from coord.client.transport.channel import ClientMethod
@@ -60,7 +61,7 @@ async def declare_types(
 
 
 async def list_types(
-    core: ClientContext, queue: str, stale: Stale | None, timeout_ms: int | None
+    core: ClientContext, queue: str, stale: Stale | None, timeout_ms: Duration | None
 ) -> list[TaskType]:
     """Read all pages of the listing."""
     request, pager = pb.ListTaskTypesRequest(queue=queue), Pager(core, timeout_ms, stale=stale)

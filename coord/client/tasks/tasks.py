@@ -13,7 +13,7 @@ from weakref import WeakSet, WeakValueDictionary
 
 from coord.client.blobs.large_values import has_pointers, still_there, whole_task, whole_tasks
 from coord.client.context import ClientContext
-from coord.client.durations import enum_number
+from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
 from coord.client.journal_types import RunChange
 from coord.client.output_types import OutputChunk, OutputEvent
@@ -114,7 +114,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         payload: bytes = b"",
         *,
         refuse_infeasible: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
         **options: Unpack[TaskOptions],
     ) -> SubmittedTask:
         """Submit a task. See `TaskSpec` for the options.
@@ -137,7 +137,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         refuse_infeasible: bool = False,
         parent: Parent | None = None,
         version: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit several tasks in order. A batch of up to 1,000 tasks, 1,000 labels and keys, and
         4 MiB is accepted atomically. Larger submissions are split into batches; if one fails, the
@@ -162,7 +162,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         tasks: Sequence[TaskSpec],
         *,
         refuse_infeasible: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit a gang of 2 to 128 tasks, which start together once there is a free slot for each.
         They must share a queue, and may differ only in `payload`, `idempotency_key` and `labels`.
@@ -191,10 +191,10 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         queues: Sequence[str],
         *,
         max_tasks: int = 1,
-        lease_ttl_ms: int = 15_000,
-        wait_ms: int = 0,
+        lease_ttl_ms: Duration = 15_000,
+        wait_ms: Duration = 0,
         worker: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[ClaimedTask]:
         """Lease up to `max_tasks` tasks, waiting up to `wait_ms` for the first one. The result is
         empty if none are available. `timeout_ms` is added to `wait_ms`.
@@ -202,16 +202,17 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         If the call is cancelled, any tasks that it already claimed are released. Raises
         SessionExpiredError if the session ends during the call; the next call opens a new one.
         """
+        wait_ms = to_ms(wait_ms)
         self._core.check_usable()
         if isinstance(queues, str):
             raise TypeError("queues must be a list of names, not a single string")
-        terms = ClaimTerms(tuple(queues), lease_ttl_ms, worker, wait_ms > 0)
+        terms = ClaimTerms(tuple(queues), to_ms(lease_ttl_ms), worker, wait_ms > 0)
         line = self._claims.get(terms)
         if line is None:
             line = ClaimLine(terms, self._core.caller, self._core.keeper, self._give_back)
             self._claims[terms] = line
         try:
-            timeout_ms = self._core.timeout_ms if timeout_ms is None else timeout_ms
+            timeout_ms = self._core.timeout_or_default(timeout_ms)
             tasks = await line.claim(max_tasks, wait_ms, timeout_ms)
         finally:
             if line.idle:
@@ -229,7 +230,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         queues: Sequence[str],
         *,
         slots: int = 1,
-        lease_ttl_ms: int = 15_000,
+        lease_ttl_ms: Duration = 15_000,
         worker: str = "",
         on_lost: Callable[[LostTask], object] | None = None,
         on_ending: Callable[[EndingTask], object] | None = None,
@@ -252,7 +253,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
             raise TypeError("queues must be a list of names, not a single string")
         if not 1 <= slots <= MAX_SLOTS:
             raise ValueError(f"slots must be 1 to {MAX_SLOTS}, not {slots}")
-        terms = WorkTerms(tuple(queues), slots, lease_ttl_ms, worker)
+        terms = WorkTerms(tuple(queues), slots, to_ms(lease_ttl_ms), worker)
         work = Work(self._core, terms, on_lost, on_ending, on_trouble, on_connected, on_hold)
         self._works.add(work)
         return work
@@ -264,7 +265,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         omit_payload: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Task:
         """Return a task. Raises NotFoundError if it does not exist or was purged. With
         `omit_large`, a short note replaces a payload or result of more than 1 MiB."""
@@ -286,7 +287,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         omit_payload: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
         empty filter matches all tasks. `omit_large` works as in `get`."""
@@ -318,7 +319,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         parked: bool = False,
         limit: int = 100,
         before: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> TaskPage:
         """Return the newest tasks that meet all conditions, without their payloads and results.
         `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
@@ -345,7 +346,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         task_ids: Sequence[str],
         *,
         omit_payload: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Task]:
         """Wait for all of the tasks to finish, and return them in the given order. On timeout, they
         are returned in their current state, so check `finished`. Raises NotFoundError if a task
@@ -363,19 +364,19 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         self,
         task_ids: Sequence[str],
         *,
-        wait_ms: int | None = None,
+        wait_ms: Duration | None = None,
         omit_payload: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[Task]:
         """Yield the tasks as they finish. Raises DeadlineError if they have not all finished within
         `wait_ms` (default: no limit), and NotFoundError if a task does not exist. `timeout_ms`
         limits how long a node may take to respond."""
-        ends = Ends(self._core, omit_payload, wait_ms, timeout_ms)
+        ends = Ends(self._core, omit_payload, to_ms(wait_ms), timeout_ms)
         async with aclosing(ends.run(list(dict.fromkeys(task_ids)))) as tasks:
             async for task in tasks:
                 yield await whole_task(self._core, task, timeout_ms) if has_pointers(task) else task
 
-    async def result(self, task_id: str, timeout_ms: int | None = None) -> bytes:
+    async def result(self, task_id: str, timeout_ms: Duration | None = None) -> bytes:
         """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
         cancelled, and DeadlineError on timeout."""
         (task,) = await self.wait([task_id], omit_payload=True, timeout_ms=timeout_ms)
@@ -389,7 +390,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         task_id: str,
         *,
         after: OutputChunk | tuple[int, int] | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[OutputEvent]:
         """Yield a task's output as its handler emits it, followed by an OutputEnd:
 
@@ -410,12 +411,12 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
             position = (
                 (after.fencing_token, after.number) if isinstance(after, OutputChunk) else after
             )
-        limit_ms = self._core.timeout_ms if timeout_ms is None else timeout_ms
+        limit_ms = self._core.timeout_or_default(timeout_ms)
         async for event in self._following.follow(task_id, position, limit_ms):
             yield event
 
     async def cancel(
-        self, task_id: str, reason: str = "", *, timeout_ms: int | None = None
+        self, task_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> TaskState:
         """Cancel a task and return its state. If a worker holds the task, its fencing token becomes
         stale."""
@@ -425,7 +426,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
 
         return TaskState((await self._core.write(CANCEL_TASK, build, timeout_ms)).state)
 
-    async def retry(self, task_id: str, *, timeout_ms: int | None = None) -> TaskState:
+    async def retry(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
         """Requeue a dead or cancelled task with a fresh set of attempts, and return its state.
         If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
         its dead letters are delivered again."""
@@ -442,7 +443,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         after: int,
         payload: bytes | None = None,
         idempotency_key: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> SubmittedTask:
         """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
         side effects are not repeated. The source task can be in any state and is not changed.
@@ -465,7 +466,9 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
 
         return (await traced_send((), send))[0]
 
-    async def preview_resolve(self, task_id: str, *, timeout_ms: int | None = None) -> RunChange:
+    async def preview_resolve(
+        self, task_id: str, *, timeout_ms: Duration | None = None
+    ) -> RunChange:
         """Return what `resolve` would do with a task, without changing it. Raises
         FailedPreconditionError if the task is not parked, or is parked for its payload."""
         task = await self.get(task_id, omit_payload=True, omit_large=True, timeout_ms=timeout_ms)
@@ -477,7 +480,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         *,
         keep: bool = False,
         rerun: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> RunChange:
         """Continue a task that is parked because its code or configuration has changed. With
         `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
@@ -494,7 +497,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         return task
 
     async def redrive(
-        self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None
+        self, queue: str, limit: int = 1_000, *, timeout_ms: Duration | None = None
     ) -> int:
         """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
 
@@ -510,7 +513,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         value: object = None,
         *,
         signal_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Send a signal to a task. Bytes are sent unchanged, and other values as JSON. Returns
         whether the handler was waiting for it in `ctx.wait`; if not, the signal is buffered until
@@ -531,7 +534,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         return (await self._core.write(SIGNAL, build, timeout_ms)).woken
 
     async def explain(
-        self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, task_id: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> TaskExplanation:
         """Explain why a task is not running."""
         request = pb.ExplainTaskRequest(task_id=task_id)

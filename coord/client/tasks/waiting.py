@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Collection, Sequence
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.tasks.convert import task_from
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
@@ -110,7 +111,11 @@ class Ends:
     time), and `timeout_ms` the time in which a node must answer."""
 
     def __init__(
-        self, core: ClientContext, omit_payload: bool, wait_ms: int | None, timeout_ms: int | None
+        self,
+        core: ClientContext,
+        omit_payload: bool,
+        wait_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> None:
         self._core = core
         self._omit_payload = omit_payload

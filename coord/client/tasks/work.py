@@ -14,6 +14,7 @@ from types import TracebackType
 from typing import Any, Final
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
 from coord.client.session import Session
 from coord.client.tasks.claims import claimed_task
@@ -169,10 +170,10 @@ class Work(HeldTasks):
         key: str,
         signals: Sequence[str] = (),
         *,
-        wait_ms: int | None = None,
+        wait_ms: Duration | None = None,
         keep_concurrency: bool = False,
         journal_length: int | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> JournalEntry | None:
         """Send any pending output, then suspend the task. See `Tasks.suspend`."""
         deadline = self._core.deadline(timeout_ms)
@@ -181,7 +182,7 @@ class Work(HeldTasks):
             task,
             key,
             signals,
-            wait_ms=wait_ms,
+            wait_ms=to_ms(wait_ms),
             keep_concurrency=keep_concurrency,
             journal_length=journal_length,
             timeout_ms=timeout_ms,

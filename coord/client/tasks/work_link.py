@@ -14,7 +14,6 @@ The node then says which sequences are unused, and answers the requests that it 
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from itertools import islice
 from typing import Any, Final, cast
@@ -36,7 +35,7 @@ from coord.client.transport.errors import (
     UnauthenticatedError,
     UnimplementedError,
 )
-from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, BACKOFF_MIN_S, Deadline
+from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, Deadline, retry_pause_s
 from coord.client.types import EndingTask, LostTask
 from coord.pb import task_pb2 as pb
 from coord.pb import work_pb2
@@ -132,8 +131,7 @@ class WorkLink:
                 self.connected.clear()
                 return error
             self._listener.trouble(error)
-            ceiling_s = min(BACKOFF_MIN_S * 2 ** min(failures, 10), BACKOFF_MAX_S)
-            await asyncio.sleep(random.uniform(ceiling_s / 2, ceiling_s))
+            await asyncio.sleep(retry_pause_s(failures))
 
     def speak(self) -> None:
         """Look whether there are slots to state."""

@@ -8,6 +8,7 @@ from collections import deque
 from typing import Final
 
 from coord import clock
+from coord.client.durations import Duration
 from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.polling import despite_outages
@@ -25,7 +26,7 @@ class Consumer:
     acknowledgements of `_done` travel with the next request."""
 
     def __init__(
-        self, deliveries: Deliveries, source: Source, prefetch: int, timeout_ms: int | None
+        self, deliveries: Deliveries, source: Source, prefetch: int, timeout_ms: Duration | None
     ) -> None:
         self._deliveries = deliveries
         self._source = source

@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 from coord.client.blobs.large_values import upload_value
 from coord.client.blobs.transfer import Owner, download_whole
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.topics.types import (
     DeadLetter,
     Delivery,
@@ -30,7 +31,7 @@ _MAX_ERROR_BYTES: Final = 1_024
 
 
 async def message_to_send(
-    core: ClientContext, message: NewMessage, timeout_ms: int | None
+    core: ClientContext, message: NewMessage, timeout_ms: Duration | None
 ) -> pb.NewMessage:
     """Return a message as a request carries it. A large value is uploaded first."""
     data = data_of(message.value)
@@ -85,7 +86,9 @@ def dead_letter_from(topic: str, subscription: str, one: pb.DeadLetter) -> DeadL
     return DeadLetter(*_fields(topic, one.message), subscription, one.attempts, one.error)
 
 
-async def with_values(core: ClientContext, messages: list[M], timeout_ms: int | None) -> list[M]:
+async def with_values(
+    core: ClientContext, messages: list[M], timeout_ms: Duration | None
+) -> list[M]:
     """Return messages with their large values, without those that have been removed since."""
     found = []
     for one in messages:

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.tasks.batching import MAX_BATCH_ITEMS, Batcher
 from coord.client.topics.convert import ack_of, deliveries_from, with_values
 from coord.client.topics.methods import ACKNOWLEDGE, FETCH
@@ -60,7 +61,7 @@ class Deliveries:
         max_messages: int,
         wait_ms: int | None,
         done: Iterable[Delivery],
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> list[Delivery]:
         """Acknowledge `done`, and return the next deliveries."""
         if not 1 <= max_messages <= MAX_BATCH_ITEMS:
@@ -79,7 +80,7 @@ class Deliveries:
             items = [max_messages]
 
     async def report(
-        self, outcomes: Iterable[tuple[Delivery, pb.Ack]], timeout_ms: int | None
+        self, outcomes: Iterable[tuple[Delivery, pb.Ack]], timeout_ms: Duration | None
     ) -> list[Delivery]:
         """Send outcomes, and return the deliveries that were stale."""
         by_source: dict[Source, list[tuple[Delivery, pb.Ack]]] = {}
@@ -94,7 +95,7 @@ class Deliveries:
         return stale
 
     async def settle(
-        self, outcomes: Iterable[tuple[Delivery, pb.Ack]], timeout_ms: int | None
+        self, outcomes: Iterable[tuple[Delivery, pb.Ack]], timeout_ms: Duration | None
     ) -> None:
         """Send outcomes. Raises StaleFencingTokenError if one was stale; the others still count."""
         stale = await self.report(outcomes, timeout_ms)
@@ -108,7 +109,7 @@ class Deliveries:
                 {"offsets": offsets, "subscription": first.subscription, "topic": first.topic},
             )
 
-    async def _ask(self, source: Source, items: list[_Item], timeout_ms: int | None) -> Any:
+    async def _ask(self, source: Source, items: list[_Item], timeout_ms: Duration | None) -> Any:
         deadline = self._core.deadline(timeout_ms)
         batcher = self._batchers.get(source)
         if batcher is None:
@@ -139,7 +140,7 @@ class Deliveries:
         return _results(items, deliveries_from(*source, reply), set(reply.stale), reply.more)
 
     async def _wait(
-        self, source: Source, max_messages: int, end: Deadline | None, timeout_ms: int | None
+        self, source: Source, max_messages: int, end: Deadline | None, timeout_ms: Duration | None
     ) -> list[Delivery]:
         while wait_ms := next_wait_ms(end):
             deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)

@@ -7,6 +7,7 @@ from typing import Final
 
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.baggage import BAGGAGE_HEADER
 from coord.client.tasks.convert import spec_message
@@ -28,7 +29,7 @@ class Dispatcher:
         self._level = 0
 
     async def dispatch(
-        self, pairs: Sequence[tuple[Delivery, TaskSpec]], timeout_ms: int | None
+        self, pairs: Sequence[tuple[Delivery, TaskSpec]], timeout_ms: Duration | None
     ) -> list[str]:
         """Acknowledge the deliveries, submit their tasks, and return the task IDs."""
         if not pairs:
@@ -54,7 +55,7 @@ class Dispatcher:
         )
         return [one.task_id for one in reply.tasks]
 
-    async def _check_level(self, timeout_ms: int | None) -> None:
+    async def _check_level(self, timeout_ms: Duration | None) -> None:
         """An older node would submit the tasks and ignore the acknowledgements."""
         if self._level < _LEVEL:
             self._level = (await Cluster(self._core).level(timeout_ms=timeout_ms)).level

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.topics.convert import message_from, with_values
 from coord.client.topics.methods import READ_TOPIC
 from coord.client.topics.polling import despite_outages, next_wait_ms
@@ -18,7 +19,10 @@ _FOLLOWED_AT_ONCE: Final = 1_000
 
 
 async def read(
-    core: ClientContext, request: pb.ReadTopicRequest, wait_ms: int | None, timeout_ms: int | None
+    core: ClientContext,
+    request: pb.ReadTopicRequest,
+    wait_ms: int | None,
+    timeout_ms: Duration | None,
 ) -> MessagePage:
     """Return the next page. `request` is moved to its end, so a failed wait can be repeated."""
     end = end_of_wait(wait_ms)
@@ -39,7 +43,7 @@ async def read(
 
 
 async def follow(
-    core: ClientContext, request: pb.ReadTopicRequest, timeout_ms: int | None
+    core: ClientContext, request: pb.ReadTopicRequest, timeout_ms: Duration | None
 ) -> AsyncGenerator[TopicMessage]:
     """Yield every message from the place that `request` names."""
     request.limit = _FOLLOWED_AT_ONCE

@@ -65,7 +65,7 @@ class Topics:
         drop_acknowledged: bool | None = None,
         dedupe_ms: Duration | None = None,
         expire_after_ms: Duration | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Create a topic and return True, or change the given settings of an existing one.
 
@@ -87,13 +87,13 @@ class Topics:
         reply = await self._write(methods.PUT_TOPIC, timeout_ms, topic=topic, settings=settings)
         return reply.created
 
-    async def delete(self, topic: str, *, timeout_ms: int | None = None) -> bool:
+    async def delete(self, topic: str, *, timeout_ms: Duration | None = None) -> bool:
         """Delete a topic with its messages and subscriptions, and return whether it existed. Its
         readers and consumers get NotFoundError."""
         return (await self._write(methods.DELETE_TOPIC, timeout_ms, topic=topic)).deleted
 
     async def get(
-        self, topic: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, topic: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> TopicInfo:
         """Return a topic, with the lag of each subscription. Raises NotFoundError."""
         request = pb.GetTopicRequest(topic=topic)
@@ -107,7 +107,7 @@ class Topics:
         limit: int | None = None,
         after: str = "",
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[TopicInfo]:
         """Return up to `limit` topics (default: all) in order of their names, starting after the
         name `after`. `timeout_ms` applies to each page."""
@@ -127,7 +127,7 @@ class Topics:
         headers: Mapping[str, str] | None = None,
         expected_offset: int | None = None,
         create: bool = True,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Published:
         """Append a message and return its offset. Bytes are stored as they are, and any other
         `value` as JSON, up to 64 MiB. A missing topic is created, unless `create` is false.
@@ -142,7 +142,7 @@ class Topics:
         return (await self._publisher.ask((item,), item.ByteSize(), deadline))[0]
 
     async def publish_many(
-        self, messages: Iterable[NewMessage], *, timeout_ms: int | None = None
+        self, messages: Iterable[NewMessage], *, timeout_ms: Duration | None = None
     ) -> builtins.list[Published]:
         """Append up to 1,000 messages to one or more topics, in order: all of them, or none."""
         items = [await message_to_send(self._core, one, timeout_ms) for one in messages]
@@ -161,7 +161,7 @@ class Topics:
         wait_ms: Duration | None = 0,
         topic_id: int = 0,
         omit_values: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> MessagePage:
         """Return up to `limit` messages from `offset` (default: the oldest), or with `from_end`
         only new ones. A page has at most 1,000 messages and about 2 MiB. If there is no message
@@ -188,7 +188,7 @@ class Topics:
         *,
         from_end: bool = False,
         topic_id: int = 0,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[TopicMessage]:
         """Yield every message from `offset` in order, and wait for new ones. Once it has started,
         it outlasts failovers and outages. It never skips a message: like `read`, it raises
@@ -214,7 +214,7 @@ class Topics:
         max_pending: int | None = None,
         ordered: bool | None = None,
         dead_letter_ms: Duration | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Create a durable subscription and return True, or change the given settings of an
         existing one, which keeps its position. A new one starts at `offset` (default: the oldest
@@ -246,7 +246,7 @@ class Topics:
         return reply.created
 
     async def unsubscribe(
-        self, topic: str, subscription: str, *, timeout_ms: int | None = None
+        self, topic: str, subscription: str, *, timeout_ms: Duration | None = None
     ) -> bool:
         """Delete a subscription with its position and dead letters, and return whether it existed.
         A consumer that merely stops does not need to call this."""
@@ -261,7 +261,7 @@ class Topics:
         *,
         wait_ms: Duration | None = 0,
         ack: Iterable[Delivery] = (),
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Delivery]:
         """Return up to `max_messages` deliveries. If none is ready, wait up to `wait_ms` for one,
         or indefinitely if that is None. Raises NotFoundError.
@@ -272,7 +272,12 @@ class Topics:
         return await self._deliveries.fetch(source, max_messages, to_ms(wait_ms), ack, timeout_ms)
 
     async def consume(
-        self, topic: str, subscription: str, *, prefetch: int = 1, timeout_ms: int | None = None
+        self,
+        topic: str,
+        subscription: str,
+        *,
+        prefetch: int = 1,
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[Delivery]:
         """Yield the deliveries of a subscription, fetching up to `prefetch` at a time. Once it has
         started, it outlasts failovers and outages.
@@ -293,7 +298,7 @@ class Topics:
                 self._consumers.remove(consumer)
 
     async def ack(
-        self, deliveries: Delivery | Iterable[Delivery], *, timeout_ms: int | None = None
+        self, deliveries: Delivery | Iterable[Delivery], *, timeout_ms: Duration | None = None
     ) -> None:
         """Acknowledge one or more deliveries. Raises StaleFencingTokenError if a message has been
         delivered again since; the others are still acknowledged."""
@@ -301,7 +306,7 @@ class Topics:
         await self._deliveries.settle([(one, ack_of(one)) for one in several], timeout_ms)
 
     async def dispatch(
-        self, pairs: Sequence[tuple[Delivery, TaskSpec]], *, timeout_ms: int | None = None
+        self, pairs: Sequence[tuple[Delivery, TaskSpec]], *, timeout_ms: Duration | None = None
     ) -> builtins.list[str]:
         """Acknowledge each delivery and submit its task in one atomic write, and return the task
         IDs. If a message was already acknowledged or delivered again, the call fails with
@@ -314,7 +319,7 @@ class Topics:
         error: str = "",
         *,
         delay_ms: Duration | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Report that processing failed. The message is delivered again after the backoff, or after
         `delay_ms`, unless it has reached its delivery limit. Raises StaleFencingTokenError."""
@@ -326,7 +331,7 @@ class Topics:
         delivery: Delivery,
         ack_wait_ms: Duration | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Restart the ack wait of a delivery, optionally with another length. Raises
         StaleFencingTokenError if it has already expired."""
@@ -334,14 +339,14 @@ class Topics:
         await self._deliveries.settle([(delivery, ack)], timeout_ms)
 
     async def reject(
-        self, delivery: Delivery, error: str = "", *, timeout_ms: int | None = None
+        self, delivery: Delivery, error: str = "", *, timeout_ms: Duration | None = None
     ) -> None:
         """Make a message a dead letter without further deliveries. Raises
         StaleFencingTokenError."""
         ack = ack_of(delivery, pb.ACK_KIND_REJECT, str(error))
         await self._deliveries.settle([(delivery, ack)], timeout_ms)
 
-    async def release(self, delivery: Delivery, *, timeout_ms: int | None = None) -> None:
+    async def release(self, delivery: Delivery, *, timeout_ms: Duration | None = None) -> None:
         """Return a message that you have not processed. It can be delivered again immediately, and
         this delivery does not count. Raises StaleFencingTokenError."""
         ack = ack_of(delivery, pb.ACK_KIND_RELEASE)
@@ -355,7 +360,7 @@ class Topics:
         limit: int | None = None,
         after_offset: int = 0,
         omit_values: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[DeadLetter]:
         """Return up to `limit` dead letters (None: all) in order of their offsets."""
         found: builtins.list[DeadLetter] = []
@@ -382,7 +387,7 @@ class Topics:
         subscription: str,
         offsets: Iterable[int] | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Deliver the dead letters at `offsets` (default: all) again, each with a new count of
         attempts, and return how many there were. Other subscriptions are not affected."""
@@ -394,13 +399,17 @@ class Topics:
         subscription: str,
         offsets: Iterable[int] | None = None,
         *,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> int:
         """Delete the dead letters at `offsets` (default: all), and return how many there were."""
         return await self._redrive(Source(topic, subscription), offsets, timeout_ms, discard=True)
 
     async def _redrive(
-        self, source: Source, offsets: Iterable[int] | None, timeout_ms: int | None, **flags: bool
+        self,
+        source: Source,
+        offsets: Iterable[int] | None,
+        timeout_ms: Duration | None,
+        **flags: bool,
     ) -> int:
         write = partial(
             self._write, methods.REDRIVE_MESSAGES, timeout_ms, **flags, **source._asdict()
@@ -418,7 +427,7 @@ class Topics:
                 return total
 
     async def _write(
-        self, method: ClientMethod[Any, Rep], timeout_ms: int | None, **fields: Any
+        self, method: ClientMethod[Any, Rep], timeout_ms: Duration | None, **fields: Any
     ) -> Rep:
         return await self._core.write(
             method, lambda header: method.request(header=header, **fields), timeout_ms

@@ -22,6 +22,7 @@ from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.errors import CoordError, UnauthenticatedError
 from coord.client.transport.liveness import NODE_STATUS, Liveness
+from coord.durations import backoff
 from coord.pb import cluster_pb2 as pb
 
 STATUS = ClientMethod("/coord.v1.Cluster/Status", pb.StatusRequest, pb.StatusResponse, alone=True)
@@ -130,7 +131,7 @@ class Discovery:
         `reachable` means that it did answer, but knows no leader."""
         if not reachable:
             connection.failed()
-        pause_s = min(SUSPECT_MIN_S * 2 ** min(connection.failures, 8), SUSPECT_MAX_S)
+        pause_s = backoff(SUSPECT_MIN_S, SUSPECT_MAX_S, connection.failures)
         self._suspect_until[connection.address] = clock.now_s() + pause_s
         if self._leader == connection.address:
             self._leader = None

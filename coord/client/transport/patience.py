@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord import clock
+from coord.durations import backoff
 
 MOST: Final = 8
 CALM_S: Final = 10.0
@@ -31,5 +32,5 @@ class Patience:
 
     def raise_it(self) -> None:
         """Take note that the node has not answered in time."""
-        self._factor = min(self.factor * 2, MOST)
+        self._factor = backoff(self.factor, MOST)
         self._raised_at_s = clock.now_s()

@@ -38,6 +38,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.liveness import ANSWER_WITHIN_S
 from coord.client.transport.stale import Stale
+from coord.durations import backoff
 
 ATTEMPT_TIMEOUT_S = 4.0  # more than a follower waits for a leader (2 s), less than most time-outs
 BACKOFF_MIN_S = 0.02
@@ -83,6 +84,11 @@ def end_of_wait(wait_ms: int | None) -> Deadline | None:
     if wait_ms is not None and wait_ms < 0:
         raise ValueError(f"wait_ms must be 0 or more, not {wait_ms}")
     return None if wait_ms is None else Deadline(max(wait_ms, 1))
+
+
+def retry_pause_s(failures: int) -> float:
+    """Return the pause before the next attempt to reach a node, with jitter."""
+    return backoff(BACKOFF_MIN_S, BACKOFF_MAX_S, failures) * random.uniform(0.5, 1.0)
 
 
 def latest(deadlines: Iterable[Deadline]) -> Deadline:
@@ -333,8 +339,7 @@ class _Attempts:
             return min(pause_s * random.uniform(1.0, 1.5), self.deadline.remaining_s)
         if another_node and self._count <= 2:
             return 0.0
-        ceiling_s = min(BACKOFF_MIN_S * 2 ** min(self._count, 10), BACKOFF_MAX_S)
-        return min(random.uniform(ceiling_s / 2, ceiling_s), self.deadline.remaining_s)
+        return min(retry_pause_s(self._count), self.deadline.remaining_s)
 
     def closed(self) -> CoordError:
         """Return the error with which the call ends when the client is closed."""

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from coord.client.transport.channel import Metadata
+from coord.durations import Duration, to_ms
 
 _ASK_KEY = "coord-max-stale-ms"
 _AGE_KEY = "coord-age-ms"
@@ -24,7 +25,7 @@ class Stale:
     that the response reflects. After a paged read, both describe the oldest page.
     """
 
-    max_ms: int | None = None
+    max_ms: Duration | None = None
     age_ms: int | None = field(default=None, init=False)
     applied_index: int = field(default=0, init=False)
     _answered: bool = field(default=False, init=False, repr=False)
@@ -35,7 +36,7 @@ class Stale:
 
     def metadata(self) -> Metadata:
         """The gRPC metadata to send with the call."""
-        return ((_ASK_KEY, "any" if self.max_ms is None else str(self.max_ms)),)
+        return ((_ASK_KEY, "any" if self.max_ms is None else str(to_ms(self.max_ms))),)
 
     def note(self, trailing: Iterable[tuple[str, str | bytes]]) -> None:
         """Record the age and index from a response's trailing metadata."""

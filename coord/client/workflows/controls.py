@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from coord.client.durations import Duration, to_ms
 from coord.client.transport.channel import ClientMethod
 from coord.client.values import data_of
 from coord.client.workflow_types import (
@@ -31,13 +32,13 @@ class Controls(StoredDefinitions):
     """The `Workflows` methods that pause, cancel and override."""
 
     async def pause(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> WorkflowState:
         """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
         return await self._control(workflow_id, pb.WORKFLOW_CONTROL_PAUSE, reason, 0, timeout_ms)
 
     async def resume(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> WorkflowState:
         """Resume a paused workflow."""
         return await self._control(workflow_id, pb.WORKFLOW_CONTROL_RESUME, reason, 0, timeout_ms)
@@ -47,17 +48,17 @@ class Controls(StoredDefinitions):
         workflow_id: str,
         reason: str = "",
         *,
-        grace_ms: int = 0,
-        timeout_ms: int | None = None,
+        grace_ms: Duration = 0,
+        timeout_ms: Duration | None = None,
     ) -> WorkflowState:
         """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
         10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
         is done."""
         control = pb.WORKFLOW_CONTROL_CANCEL
-        return await self._control(workflow_id, control, reason, grace_ms, timeout_ms)
+        return await self._control(workflow_id, control, reason, to_ms(grace_ms), timeout_ms)
 
     async def skip(
-        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> NodeState:
         """Skip an unfinished node. Nodes that depend on its success are skipped too."""
         return await self._control_node(workflow_id, node, pb.NODE_CONTROL_SKIP, reason, timeout_ms)
@@ -71,7 +72,7 @@ class Controls(StoredDefinitions):
         facts: Mapping[str, FactValue] | None = None,
         items: Iterable[object] = (),
         reason: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NodeState:
         """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
         bytes are sent unchanged, and other values as JSON."""
@@ -94,7 +95,7 @@ class Controls(StoredDefinitions):
         control: pb.WorkflowControl,
         reason: str,
         grace_ms: int,
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> WorkflowState:
         def build(header: common_pb2.RequestHeader) -> pb.ControlWorkflowRequest:
             return pb.ControlWorkflowRequest(
@@ -109,7 +110,7 @@ class Controls(StoredDefinitions):
         node: str,
         control: pb.NodeControl,
         reason: str,
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
         **given: Any,
     ) -> NodeState:
         def build(header: common_pb2.RequestHeader) -> pb.ControlNodeRequest:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
 from coord.client.tasks.tracing import traced_start
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError, FailedPreconditionError
@@ -46,24 +47,29 @@ _T = TypeVar("_T")
 
 class _Workflows(Protocol):
     async def get(
-        self, workflow_id: str, *, omit_large: bool, timeout_ms: int | None
+        self, workflow_id: str, *, omit_large: bool, timeout_ms: Duration | None
     ) -> Workflow: ...
 
     async def wait(
-        self, workflow_id: str, *, wait_ms: int | None, timeout_ms: int | None, for_handlers: bool
+        self,
+        workflow_id: str,
+        *,
+        wait_ms: int | None,
+        timeout_ms: Duration | None,
+        for_handlers: bool,
     ) -> Workflow: ...
 
     async def retry(
-        self, workflow_id: str, node: str, reason: str, *, timeout_ms: int | None
+        self, workflow_id: str, node: str, reason: str, *, timeout_ms: Duration | None
     ) -> NodeState: ...
 
 
 async def after_cleanup(
-    workflows: _Workflows, request: Callable[[], Awaitable[_T]], timeout_ms: int | None
+    workflows: _Workflows, request: Callable[[], Awaitable[_T]], timeout_ms: Duration | None
 ) -> _T:
     """Make a request that resumes a workflow. If that is still cancelling its tasks or running its
     handlers, wait a moment for it to finish."""
-    end = end_of_wait(min(timeout_ms or _CLEANUP_WAIT_MS, _CLEANUP_WAIT_MS))
+    end = end_of_wait(min(to_ms(timeout_ms) or _CLEANUP_WAIT_MS, _CLEANUP_WAIT_MS))
     assert end is not None
     while True:
         try:
@@ -80,7 +86,7 @@ async def redrive(
     workflows: _Workflows,
     workflow_id: str,
     reason: str,
-    timeout_ms: int | None,
+    timeout_ms: Duration | None,
 ) -> int:
     """Redrive a workflow. An older cluster only retries dead tasks, one node at a time."""
 
@@ -107,7 +113,7 @@ async def fork(
     definitions: StoredDefinitions,
     request: pb.ForkWorkflowRequest,
     definition: AnyDefinition | None,
-    timeout_ms: int | None,
+    timeout_ms: Duration | None,
 ) -> StartedWorkflow:
     """Fork a workflow. A new definition is stored first."""
     found = "" if definition is None else definition_of(definition)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.stale import Stale
@@ -44,7 +45,7 @@ class StoredDefinitions:
         self._core = core
 
     async def put(
-        self, definition: NewDefinition, *, timeout_ms: int | None = None
+        self, definition: NewDefinition, *, timeout_ms: Duration | None = None
     ) -> StoredDefinition:
         """Store a definition and its dependencies, identified by digest. Accepts the same forms of
         definition as `start`. The call is idempotent. Raises InvalidArgumentError or
@@ -55,7 +56,7 @@ class StoredDefinitions:
         return await self._put(bundle.definition, timeout_ms)
 
     async def _put(
-        self, definition: pb.WorkflowDefinition, timeout_ms: int | None
+        self, definition: pb.WorkflowDefinition, timeout_ms: Duration | None
     ) -> StoredDefinition:
         def build(header: common_pb2.RequestHeader) -> pb.PutDefinitionRequest:
             return pb.PutDefinitionRequest(header=header, definition=definition)
@@ -64,7 +65,7 @@ class StoredDefinitions:
         return StoredDefinition(reply.digest, reply.version)
 
     async def get_definition(
-        self, definition: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+        self, definition: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> DefinitionInfo:
         """Return a definition by digest, or the latest one with a given name. Raises NotFoundError
         if it does not exist."""
@@ -78,7 +79,7 @@ class StoredDefinitions:
         after: str = "",
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[DefinitionInfo]:
         """Return the latest definition for up to `limit` names, sorted by name and starting after
         the name `after`."""
@@ -88,7 +89,7 @@ class StoredDefinitions:
             LIST_DEFINITIONS, request, "definitions", definition_from, after_name="name"
         )
 
-    async def delete_definition(self, digest: str, *, timeout_ms: int | None = None) -> None:
+    async def delete_definition(self, digest: str, *, timeout_ms: Duration | None = None) -> None:
         """Delete a definition. Workflows that were started with it are not affected. Raises
         NotFoundError if it does not exist."""
 

@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 from coord.client.context import ClientContext
 from coord.client.deployment_types import UpgradeResult
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DefiniteError, FailedPreconditionError
 from coord.client.workflow_types import (
@@ -39,15 +40,15 @@ Filter = Mapping[str, FactValue | Between] | None
 
 class _Workflows(Protocol):
     async def put(
-        self, definition: NewDefinition, *, timeout_ms: int | None
+        self, definition: NewDefinition, *, timeout_ms: Duration | None
     ) -> StoredDefinition: ...
 
     async def get_definition(
-        self, definition: str, *, timeout_ms: int | None
+        self, definition: str, *, timeout_ms: Duration | None
     ) -> DefinitionInfo: ...
 
     async def get(
-        self, workflow_id: str, *, omit_large: bool, timeout_ms: int | None
+        self, workflow_id: str, *, omit_large: bool, timeout_ms: Duration | None
     ) -> Workflow: ...
 
     async def list(
@@ -56,7 +57,7 @@ class _Workflows(Protocol):
         state: WorkflowState,
         *,
         attributes: Filter,
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> builtins.list[Workflow]: ...
 
 
@@ -64,7 +65,11 @@ class Upgrade:
     """One definition, and the calls that give it to workflows. `timeout_ms` bounds each call."""
 
     def __init__(
-        self, core: ClientContext, workflows: _Workflows, definition: object, timeout_ms: int | None
+        self,
+        core: ClientContext,
+        workflows: _Workflows,
+        definition: object,
+        timeout_ms: Duration | None,
     ) -> None:
         self._core = core
         self._workflows = workflows

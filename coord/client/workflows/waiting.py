@@ -10,6 +10,7 @@ from typing import Final
 from coord import clock
 from coord.client.blobs.large_values import whole_workflow
 from coord.client.context import ClientContext
+from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
 from coord.client.transport.retry import Deadline, end_of_wait
@@ -35,7 +36,7 @@ class Waiter:
 
     core: ClientContext
     workflow_id: str
-    timeout_ms: int | None
+    timeout_ms: Duration | None
 
     async def end(self, wait_ms: int | None, for_handlers: bool = False) -> Workflow:
         """Return the workflow without its nodes once it has ended, or after `wait_ms`."""

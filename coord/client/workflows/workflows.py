@@ -11,7 +11,7 @@ from functools import partial
 from coord.client.blobs.large_values import resolved, whole_workflow
 from coord.client.blobs.transfer import Owner
 from coord.client.deployment_types import AppVersion, UpgradeResult
-from coord.client.durations import enum_number
+from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
 from coord.client.paging import Pager
 from coord.client.tasks.convert import parent_message
@@ -98,10 +98,10 @@ class Workflows(Controls):
         *,
         workflow_id: str = "",
         attributes: Mapping[str, FactValue] | None = None,
-        retention_ms: int = 0,
+        retention_ms: Duration = 0,
         parent: Parent | None = None,
         version: AppVersion | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> StartedWorkflow:
         """Start a workflow.
 
@@ -133,7 +133,7 @@ class Workflows(Controls):
                 definition=name,
                 input=data,
                 attributes=facts,
-                retention_ms=retention_ms,
+                retention_ms=to_ms(retention_ms),
                 parent=parent_message(parent),
                 version=version_message(version or version_of(definition)),
             )
@@ -147,7 +147,7 @@ class Workflows(Controls):
         self,
         found: Bundle | str,
         build: Callable[[RequestHeader], pb.StartWorkflowRequest],
-        timeout_ms: int | None,
+        timeout_ms: Duration | None,
     ) -> StartedWorkflow:
         """Start a workflow, and store its definition first if the cluster does not know it."""
         try:
@@ -176,7 +176,7 @@ class Workflows(Controls):
         without_nodes: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Workflow:
         """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
         purged. With `omit_large`, an input or result of more than 1 MiB is not downloaded, and a
@@ -201,7 +201,7 @@ class Workflows(Controls):
         limit: int | None = None,
         before: int = 0,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[Workflow]:
         """Return workflows, newest first, without their nodes and results.
 
@@ -222,8 +222,8 @@ class Workflows(Controls):
         self,
         workflow_id: str,
         *,
-        wait_ms: int | None = None,
-        timeout_ms: int | None = None,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
         for_handlers: bool = False,
     ) -> Workflow:
         """Wait for a workflow to finish, and return it without its nodes. With `for_handlers`, also
@@ -233,16 +233,16 @@ class Workflows(Controls):
         `finished`. `timeout_ms` limits how long a node may take to respond. Raises NotFoundError if
         the workflow does not exist.
         """
-        found = await Waiter(self._core, workflow_id, timeout_ms).end(wait_ms, for_handlers)
+        found = await Waiter(self._core, workflow_id, timeout_ms).end(to_ms(wait_ms), for_handlers)
         return await whole_workflow(self._core, found, timeout_ms)
 
     async def watch(
         self,
         workflow_id: str,
         *,
-        interval_ms: int = 200,
+        interval_ms: Duration = 200,
         omit_large: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[Workflow]:
         """Yield a workflow with its nodes, first in its current state and then after each change,
         until it finishes. Raises NotFoundError if the workflow does not exist.
@@ -256,11 +256,15 @@ class Workflows(Controls):
         found = await get(workflow_id, timeout_ms=timeout_ms)
         while not found.finished:
             yield found
-            found = await waiter.next_state(get, found, interval_ms, omit_large=omit_large)
+            found = await waiter.next_state(get, found, to_ms(interval_ms), omit_large=omit_large)
         yield found
 
     async def result(
-        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+        self,
+        workflow_id: str,
+        *,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bytes:
         """Wait for a workflow's result and return it.
 
@@ -268,7 +272,7 @@ class Workflows(Controls):
         was skipped. Raises DeadlineError if it has not finished within `wait_ms` (default: no
         limit), and ValueError if it produces a list of results; use `results` for those.
         """
-        found = await self.wait(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
+        found = await self.wait(workflow_id, wait_ms=to_ms(wait_ms), timeout_ms=timeout_ms)
         check_has_result(found)
         if found.has_results:
             raise ValueError(f"workflow {workflow_id} has a list of results: call results()")
@@ -283,7 +287,7 @@ class Workflows(Controls):
         limit: int | None = None,
         task: ClaimedTask | TaskHandle | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[bytes | None]:
         """Return a node's current results, starting at index `first`. The default node is the
         workflow's output. A map has one result per task, in item order, with None for tasks that
@@ -322,7 +326,7 @@ class Workflows(Controls):
         task: ClaimedTask | TaskHandle | None = None,
         omit_large: bool = False,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> AsyncGenerator[bytes | None]:
         """Like `results`, but yield the results and keep only one page in memory at a time.
         `omit_large` works as in `get`."""
@@ -362,7 +366,7 @@ class Workflows(Controls):
         after: int = 0,
         limit: int | None = None,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[WorkflowEvent]:
         """Return a workflow's events, oldest first, starting after event number `after`. A very
         long history loses events from the middle, which shows as a gap in the numbers."""
@@ -375,7 +379,7 @@ class Workflows(Controls):
         workflow_id: str,
         *,
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> WorkflowExplanation:
         """Explain what the nodes that are neither finished nor running are waiting for. Covers up
         to 100 nodes."""
@@ -391,7 +395,7 @@ class Workflows(Controls):
         decidable: bool = False,
         workflow_id: str = "",
         stale: Stale | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[PendingDecision]:
         """Return pending human decisions, newest workflow first: open approvals, and dead tasks
         with `on_exhausted: ask`. `name` filters by definition name. With `decidable`, return only
@@ -417,7 +421,7 @@ class Workflows(Controls):
         value: object = None,
         *,
         signal_id: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> bool:
         """Send a signal to a workflow, which buffers it until a node consumes it. To make resending
         safe, for example after a crash, pass a unique `signal_id`. Returns False if the signal was
@@ -436,8 +440,8 @@ class Workflows(Controls):
         workflow_id: str,
         node: str,
         *,
-        wait_ms: int | None = None,
-        timeout_ms: int | None = None,
+        wait_ms: Duration | None = None,
+        timeout_ms: Duration | None = None,
     ) -> WorkflowNode:
         """Wait until an approval is open and can accept `decide`, then return it with its question.
 
@@ -445,7 +449,9 @@ class Workflows(Controls):
         the node does not exist and no task can add it, and DeadlineError after `wait_ms` (default:
         no limit).
         """
-        return await Waiter(self._core, workflow_id, timeout_ms).approval(self.get, node, wait_ms)
+        return await Waiter(self._core, workflow_id, timeout_ms).approval(
+            self.get, node, to_ms(wait_ms)
+        )
 
     async def decide(
         self,
@@ -455,7 +461,7 @@ class Workflows(Controls):
         approve: bool,
         answer: object = b"",
         by: str = "",
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> NodeState:
         """Approve or reject an approval, and return its node's state, which stays OPEN while more
         decisions are needed. `by` names the approver; a secured cluster uses the authenticated
@@ -475,7 +481,7 @@ class Workflows(Controls):
         return NodeState((await self._core.write(DECIDE, build, timeout_ms)).state)
 
     async def retry(
-        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> NodeState:
         """Run a node again and return its state. Use a path such as "part/build" for a node in the
         child workflow of node "part".
@@ -489,7 +495,7 @@ class Workflows(Controls):
         return await recovery.after_cleanup(self, request, timeout_ms)
 
     async def redrive(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+        self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> int:
         """Resume a failed or timed-out workflow, keeping what succeeded. Failed and cancelled nodes
         run again with the same task IDs and journals. In a running workflow, retry all dead tasks
@@ -509,7 +515,7 @@ class Workflows(Controls):
         new_id: str = "",
         input: object = None,  # noqa: A002 - as in `start`
         definition: AnyDefinition | None = None,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> StartedWorkflow:
         """Start a new workflow that reuses this one's results, but reruns `node` and everything
         that depends on it. Nodes that were compensated or did not succeed also run again. The
@@ -527,7 +533,7 @@ class Workflows(Controls):
         return await recovery.fork(self._core, self, request, definition, timeout_ms)
 
     async def upgrade(
-        self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: int | None = None
+        self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: Duration | None = None
     ) -> str:
         """Switch a running workflow to another definition, in any form that `start` accepts, and
         return its digest.
@@ -545,7 +551,7 @@ class Workflows(Controls):
         *,
         attributes: Mapping[str, FactValue | Between] | None = None,
         dry_run: bool = False,
-        timeout_ms: int | None = None,
+        timeout_ms: Duration | None = None,
     ) -> builtins.list[UpgradeResult]:
         """Upgrade all running and paused workflows with the definition's name, newest first.
         `state` and `attributes` filter them as in `list`, and `dry_run` only returns the matches.

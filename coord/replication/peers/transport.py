@@ -27,6 +27,7 @@ from typing import Any
 
 import structlog
 
+from coord.durations import backoff
 from coord.records import dataclass
 from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
@@ -301,7 +302,7 @@ class PeerTransport:
             if loop.time() - started > 1.0:
                 delay_ms = limits.backoff_min_ms
             jittered_s = delay_ms * self._rng.uniform(0.5, 1.0) / 1000
-            delay_ms = min(limits.backoff_max_ms, delay_ms * 2)
+            delay_ms = backoff(delay_ms, limits.backoff_max_ms)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(jittered_s):
                     await peer.redial.wait()

@@ -10,12 +10,11 @@ from typing import Final
 
 from coord.client import TaskFilter, TaskState, WorkflowFilter, WorkflowState
 from coord.client.workflow_types import FactValue
+from coord.durations import parse_ms
 from coord.web.dashboard import formats
 from coord.web.dashboard.visit import BadInput, Visit
 
 PERIODS: Final = {"15m": "15 minutes", "1h": "hour", "24h": "24 hours", "7d": "7 days"}
-_PERIOD: Final = re.compile(r"([1-9][0-9]{0,4})([smhd])")
-_UNIT_MS: Final = {"s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 _FIELDS: Final = ("queue", "type", "state", "label", "error", "since")
 _TASK_STATES: Final = {formats.state_name(one): one for one in TaskState if one}
 _WORKFLOW_STATES: Final = {str(one): one for one in WorkflowState if one}
@@ -111,6 +110,6 @@ def _attribute(text: str) -> FactValue:
 def _start_ms(period: str, now_ms: int) -> int:
     if not period:
         return 0
-    if not (found := _PERIOD.fullmatch(period)):
+    if (length_ms := parse_ms(period)) is None:
         raise BadInput("The period must look like 15m, 2h or 7d.")
-    return max(1, now_ms - int(found[1]) * _UNIT_MS[found[2]])
+    return max(1, now_ms - length_ms)

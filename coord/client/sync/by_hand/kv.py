@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterator
+from datetime import timedelta
 from types import TracebackType
 
 from coord.client.keys import watch as _async
 from coord.client.keys.watch import WatchEvent
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.errors import ClientClosedError
+from coord.durations import to_seconds
 
 __all__ = ["Watch"]
 
@@ -30,13 +32,13 @@ class Watch:
         """The revision up to which all events have been read."""
         return self._loop.call(lambda: self.inner.revision)
 
-    def next_batch(self, timeout_s: float | None = None) -> list[WatchEvent]:
+    def next_batch(self, timeout_s: float | timedelta | None = None) -> list[WatchEvent]:
         """Block until there are events and return them. A batch never ends within a revision. It is
         empty if `timeout_s` has elapsed or the watch is closed."""
 
         async def waiting() -> list[WatchEvent]:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
+                async with asyncio.timeout(None if timeout_s is None else to_seconds(timeout_s)):
                     return await self.inner.next_batch()
             return []
 

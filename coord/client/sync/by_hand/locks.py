@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from datetime import timedelta
 
 from coord.client import locks as _async
 from coord.client.primitives.fences import Fence
 from coord.client.sync.loop import BlockingLoop
+from coord.durations import to_seconds
 
 __all__ = ["LockGrant", "LockSet", "LostSignal"]
 
@@ -22,12 +24,12 @@ class LostSignal:
     def is_set(self) -> bool:
         return self._event.is_set()
 
-    def wait(self, timeout_s: float | None = None) -> bool:
+    def wait(self, timeout_s: float | timedelta | None = None) -> bool:
         """Block until the flag is set or `timeout_s` elapses. Returns whether it is set."""
 
         async def waiting() -> bool:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
+                async with asyncio.timeout(None if timeout_s is None else to_seconds(timeout_s)):
                     await self._event.wait()
             return self._event.is_set()
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from coord.durations import backoff
 from coord.replication.background import AWAITED, UNHURRIED
 from coord.replication.membership import encode_members
 from coord.replication.messages import Message
@@ -202,7 +203,7 @@ class SnapshotExchange:
     def _given_up(self, error: BaseException) -> None:
         """Schedule another attempt. The log stays as it is."""
         longest_s = MAX_FULL_RETRY_S if isinstance(error, DiskFullError) else MAX_RETRY_S
-        wait_s = min(RETRY_S * 2 ** min(self._failures, 20), longest_s)
+        wait_s = backoff(RETRY_S, longest_s, self._failures)
         self._failures += 1
         self._found_no_space = isinstance(error, DiskFullError)
         self._retry_at = self._ports.now() + wait_s
