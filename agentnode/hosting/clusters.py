@@ -9,6 +9,8 @@ from typing import NamedTuple
 from coord.client import Client
 from coord.client.transport.access import reach
 from coord.client.transport.stand_in import Target, stand_in
+from coord.embedded.store import is_cluster_configured, use_store
+from coord.security.credentials import NO_CREDENTIALS, origin_of
 
 
 class Cluster(NamedTuple):
@@ -33,6 +35,9 @@ async def chosen_cluster(connected: Client | None) -> AsyncIterator[Cluster]:
     """Use the cluster of a `connect` block, the configured one, or else the embedded store."""
     if connected is not None:
         yield Cluster(Target(connected.endpoints, connected._discovery.access.origin))
-    else:
+    elif is_cluster_configured():
         endpoints, access = reach(None, None, token="", namespace="", served=False)
         yield Cluster(Target(endpoints, access.origin))
+    else:
+        async with use_store() as store:
+            yield Cluster(Target((store.endpoint,), origin_of(NO_CREDENTIALS)), store.lost)
