@@ -15,7 +15,15 @@ import pydantic_core
 
 from agentnode.base.outcome import text_of
 from agentnode.errors import StepFailedError
-from agentnode.replay.snapshots import Lost, is_complete, loaded, name_of, restore, snapshot
+from agentnode.replay.snapshots import (
+    Lost,
+    current_name,
+    is_complete,
+    loaded,
+    name_of,
+    restore,
+    snapshot,
+)
 
 _MAX_ARGUMENTS: Final = 32
 _MAX_EXCEPTIONS: Final = 32  # in one record, with causes and members of groups
@@ -151,6 +159,7 @@ def _loaded(name: str) -> type[BaseException] | None:
     found = loaded(name)
     if isinstance(found, type) and issubclass(found, BaseException):
         return found
+    name = current_name(name)
     kinds = (one for one in _subclasses(BaseException) if name_of(one) == name)
     return [None, *(one for one in kinds if StepFailedError not in one.__bases__)][-1]
 

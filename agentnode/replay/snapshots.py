@@ -18,6 +18,8 @@ from pathlib import PosixPath
 from typing import Any, Final, NoReturn
 from uuid import UUID
 
+from agentnode.base.scripts import current_module
+
 _MAX_BYTES: Final = 65_536
 _MAX_ATTRIBUTES: Final = 32
 _MAX_TEXT: Final = 256
@@ -105,9 +107,15 @@ def name_of(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
+def current_name(name: str) -> str:
+    """Return what `name_of` gives in this process for a class that another has recorded."""
+    module, _, qualified = name.partition(":")
+    return f"{current_module(module, qualified)}:{qualified}"
+
+
 def loaded(name: str) -> Any:
     """Return what a module that is already imported has under a name, or None."""
-    module, _, qualified = name.partition(":")
+    module, _, qualified = current_name(name).partition(":")
     found: Any = sys.modules.get(module)
     for part in qualified.split("."):
         found = getattr(found, "__dict__", {}).get(part)

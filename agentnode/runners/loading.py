@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 
 from agentnode.base.outcome import text_of
+from agentnode.base.scripts import note_applications
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
@@ -29,6 +30,7 @@ def load_registry(reference: str) -> Registry:
     module_name, _, attribute = reference.partition(":")
     with importing_application(module_name):
         module = _load_module(module_name)
+    note_applications([module.__name__])
     registry = _named(module, attribute) if attribute else _only(module)
     registry.check()
     return registry

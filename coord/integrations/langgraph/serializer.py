@@ -21,6 +21,8 @@ from langgraph.checkpoint.serde import jsonplus
 from langgraph.checkpoint.serde._msgpack import SAFE_MSGPACK_TYPES
 from pydantic import BaseModel
 
+from agentnode.base.scripts import current_module
+
 Name = tuple[str, ...]  # a module and a class
 
 _PLAIN_FORMATS: Final = ("null", "bytes", "bytearray")
@@ -67,7 +69,7 @@ class SafeSerializer(jsonplus.JsonPlusSerializer):
     def dumps_typed(self, obj: Any) -> tuple[str, bytes]:
         form, data = super().dumps_typed(obj)
         if form == "msgpack":
-            self._checked_names(data)
+            self._checked_names(_calls_in(data))
         return form, data
 
     def loads_typed(self, data: tuple[str, bytes]) -> Any:
@@ -78,10 +80,13 @@ class SafeSerializer(jsonplus.JsonPlusSerializer):
                 f"the checkpoint has a value in the format {data[0]!r}, which is not accepted:"
                 " read it with the serializer that wrote it"
             )
-        return _serializer_for(self._checked_names(data[1])).loads_typed(data)
+        calls = _calls_in(data[1])
+        if any(current_module(*call.name) != call.name[0] for call in calls):
+            data = data[0], _with_current_modules(data[1])
+            calls = _calls_in(data[1])
+        return _serializer_for(self._checked_names(calls)).loads_typed(data)
 
-    def _checked_names(self, data: bytes) -> frozenset[Name]:
-        calls = _calls_in(data)
+    def _checked_names(self, calls: set[_Call]) -> frozenset[Name]:
         for call in calls:
             if call.name in self._listed:
                 kind = getattr(importlib.import_module(call.name[0]), call.name[1], None)
@@ -145,6 +150,19 @@ def _calls_in(data: bytes) -> set[_Call]:
 
     ormsgpack.unpackb(data, ext_hook=visit, option=ormsgpack.OPT_NON_STR_KEYS)
     return calls
+
+
+def _with_current_modules(data: bytes, code: int | None = None) -> bytes:
+    """Rename the modules in data that a script wrote and a worker reads, or the reverse. `code` is
+    the type of the extension that holds the data."""
+
+    def visit(inner_code: int, inner: bytes) -> object:
+        return ormsgpack.Ext(inner_code, _with_current_modules(inner, inner_code))
+
+    value = ormsgpack.unpackb(data, ext_hook=visit, option=ormsgpack.OPT_NON_STR_KEYS)
+    if code in _NAMING_CODES:
+        value[0] = current_module(str(value[0]), str(value[1]))
+    return ormsgpack.packb(value, option=ormsgpack.OPT_NON_STR_KEYS)
 
 
 def _only_holds_data(kind: Any) -> bool:

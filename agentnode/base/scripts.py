@@ -1,0 +1,45 @@
+"""Finds a recorded class whose file now has another module name.
+
+The same file is `__main__` under `python`, `__mp_main__` in a spawned process, and `app` or
+`package.app` in a worker. Records keep the name under which they were written, so that older
+workers can still read them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+from pathlib import PurePath
+from typing import Final
+
+_MAIN: Final = ("__main__", "__mp_main__")
+
+_applications = set(_MAIN)
+
+
+def note_applications(modules: Iterable[str]) -> None:
+    """Register modules that may have run as a script elsewhere."""
+    _applications.update(modules)
+
+
+def current_module(recorded: str, qualified_name: str) -> str:
+    """Return the name under which this process has loaded a class's module, or `recorded` if that
+    is unknown or ambiguous. Nothing is imported."""
+    outermost = qualified_name.partition(".")[0]
+    if exact := _definer(recorded, outermost):
+        return exact
+    same = [one for one in tuple(_applications) if recorded in _MAIN or _has_file(one, recorded)]
+    found = {_definer(one, outermost) for one in same} - {""}
+    return found.pop() if len(found) == 1 else recorded
+
+
+def _definer(module: str, member: str) -> str:
+    """Return a module's own name if it defines this member, rather than importing it."""
+    members = getattr(sys.modules.get(module), "__dict__", {})
+    name = str(members.get("__name__"))
+    return name if getattr(members.get(member), "__module__", None) == name else ""
+
+
+def _has_file(module: str, dotted: str) -> bool:
+    path = getattr(sys.modules.get(module), "__dict__", {}).get("__file__") or ""
+    parts = tuple(dotted.split("."))
+    return PurePath(path.removesuffix(".py")).parts[-len(parts) :] == parts
