@@ -23,6 +23,7 @@ nav:
   - Guides:
       - Getting started:
           - guides/tutorial.md
+          - guides/run-and-serve.md
           - guides/tour.md
           - guides/dashboard.md
           - guides/guarantees.md
