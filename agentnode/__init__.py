@@ -4,120 +4,32 @@ handlers and commit each result once."""
 from typing import TYPE_CHECKING
 
 # This comes first: the way in which gRPC waits for the network has to be chosen before the import.
-import agentnode.command
-from agentnode.base.durations import days, hours, minutes, permille, seconds
-from agentnode.config import WorkerConfig
-from agentnode.errors import (
-    ApprovalRejectedError,
-    InsideStepError,
-    InvalidMessageError,
-    NotConnectedError,
-    Overloaded,
-    PermanentError,
-    ReplayError,
-    RetryLater,
-    ServiceFault,
-    SideEffectNotDoneError,
-    StepFailedError,
-    StepRunningError,
-    TaskCancelledError,
-    TaskSuspended,
-    UnfinishedSideEffectError,
-    WaitTimeoutError,
-)
-from agentnode.handler.board import BlockingTaskBoard, TaskBoard
-from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
-from agentnode.handler.context import AsyncTaskContext, TaskContext
-from agentnode.handler.current import current_context
-from agentnode.handler.messages import Message
-from agentnode.handler.registry import Registry
-from agentnode.handler.results import Item, Result, Results
-from agentnode.replay.events import Event
-from agentnode.runners.command import ExecRunner
-from agentnode.runners.in_process import RegistryRunner
-from agentnode.sdk.agent import Agent, Context
-from agentnode.sdk.budgets import Budget, WorkflowBudget, micro
-from agentnode.sdk.function import TaskFunction
-from agentnode.sdk.handles import Handle, as_completed, gather
-from agentnode.sdk.keys import key
-from agentnode.sdk.middleware.operation import Operation
-from agentnode.sdk.nodes import Node, approve, delay, wait_for
-from agentnode.sdk.options import Concurrency, FunctionOptions, Retry
-from agentnode.sdk.workflow import WorkflowFunction
-from agentnode.sdk.workflow_end import WorkflowEnd
-from agentnode.sdk.workflow_handle import WorkflowHandle
-from agentnode.worker.worker import Worker
-from coord.client import Rate
-from coord.moved import former_names
-from coord.workflow.builder import each
-from coord.workflow.problems import DefinitionWarning
+import agentnode.command  # noqa: F401
 
-__all__ = [
-    "Agent",
-    "ApprovalRejectedError",
-    "AsyncTaskContext",
-    "BlockingChildHandle",
-    "BlockingTaskBoard",
-    "Budget",
-    "ChildHandle",
-    "Concurrency",
-    "Context",
-    "DefinitionWarning",
-    "Event",
-    "ExecRunner",
-    "FunctionOptions",
-    "Handle",
-    "InsideStepError",
-    "InvalidMessageError",
-    "Item",
-    "Message",
-    "Node",
-    "NotConnectedError",
-    "Operation",
-    "Overloaded",
-    "PermanentError",
-    "Rate",
-    "Registry",
-    "RegistryRunner",
-    "ReplayError",
-    "Result",
-    "Results",
-    "Retry",
-    "RetryLater",
-    "ServiceFault",
-    "SideEffectNotDoneError",
-    "StepFailedError",
-    "StepRunningError",
-    "TaskBoard",
-    "TaskCancelledError",
-    "TaskContext",
-    "TaskFunction",
-    "TaskSuspended",
-    "UnfinishedSideEffectError",
-    "WaitTimeoutError",
-    "Worker",
-    "WorkerConfig",
-    "WorkflowBudget",
-    "WorkflowEnd",
-    "WorkflowFunction",
-    "WorkflowHandle",
-    "approve",
-    "as_completed",
-    "current_context",
-    "days",
-    "delay",
-    "each",
-    "gather",
-    "hours",
-    "key",
-    "micro",
-    "minutes",
-    "permille",
-    "seconds",
-    "wait_for",
-]
+if TYPE_CHECKING:
+    from agentnode.exports import *  # noqa: F403
+else:
 
-if not TYPE_CHECKING:  # type checkers would accept every name
-    __getattr__ = former_names(__name__)
-del TYPE_CHECKING, former_names
-agentnode.command.importing.close()
+    def _load() -> None:
+        """Import all public names together, so that no later use stalls an event loop."""
+        from coord.terminal.imports import collector_paused
+
+        with collector_paused():
+            import agentnode.exports as public
+        for name in ("__all__", *public.__all__):
+            globals().setdefault(name, getattr(public, name))
+
+    def __getattr__(name: str) -> object:
+        """Load the SDK on first use. Helper processes import this package without needing it."""
+        from coord.moved import former_names
+
+        if name == "__all__" or not name.startswith("_"):
+            _load()
+        return globals()[name] if name in globals() else former_names(__name__)(name)
+
+    def __dir__() -> list[str]:
+        _load()
+        return sorted(globals())
+
+
+del TYPE_CHECKING

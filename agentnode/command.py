@@ -1,21 +1,22 @@
 """The settings that the `agentnode` command makes for its process before anything else is imported.
-A program that imports this package as a library is left alone."""
+A program that imports this package as a library only gets the client's setting for forks."""
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from contextlib import ExitStack
+from importlib import import_module
 from itertools import pairwise
 from pathlib import PurePath
 
-from coord.node.grpc_io import poll_in_place
+from coord.node.grpc_io import disable_fork_support, poll_in_place
 from coord.terminal.imports import without_collections
 
-_HELPERS = ("agentnode.runners.process_main", "agentnode.worker.lease_keeper")
-
-importing = ExitStack()
-"""The settings that last until the package is imported. Its `__init__` closes this."""
+_PRELOADED = {
+    "agentnode.runners.process_main": "agentnode.exports",
+    "agentnode.worker.lease_keeper": "coord.client",
+}
+"""The bulk of what each helper process imports."""
 
 
 def is_command(arguments: Sequence[str]) -> bool:
@@ -26,7 +27,15 @@ def is_command(arguments: Sequence[str]) -> bool:
     return as_module or PurePath(script).stem == "agentnode"
 
 
+def _preload(module: str) -> None:
+    with without_collections():
+        import_module(module)
+
+
+disable_fork_support()
 if is_command(sys.orig_argv):
     poll_in_place()
-if is_command(sys.orig_argv) or any(("-m", one) in pairwise(sys.orig_argv) for one in _HELPERS):
-    importing.enter_context(without_collections())
+    _preload("agentnode.exports")
+for _helper, _module in _PRELOADED.items():
+    if ("-m", _helper) in pairwise(sys.orig_argv):
+        _preload(_module)

@@ -10,6 +10,10 @@ from typing import Any, TypeVar
 
 from agentnode.base.durations import to_ms
 
+# The longest that an event loop with other tasks on it may be silent: so many leases, and at least
+# so long.
+SILENT_LEASES = 2
+SILENT_S = 30.0
 DEFAULT_LEASE_TTL_MS = 15_000
 DEFAULT_DRAIN_TIMEOUT_MS = 30_000
 

@@ -17,14 +17,11 @@ from agentnode.base import identity, logs
 from agentnode.base.exit_status import how_it_ended
 from agentnode.base.held import HeldTask
 from agentnode.base.process_groups import Kind, own_groups
+from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.runners.lease_feed import LeaseFeed
 
 MAX_LINE_BYTES: Final = 2**31  # a claim can carry several large values, in base64
 PULSE_S: Final = 2.0  # how often the process shows that its event loop runs
-# The longest that an event loop with other tasks on it may be silent: so many leases, and at least
-# so long.
-SILENT_LEASES: Final = 2
-SILENT_S: Final = 30.0
 _FEED_DELAY_S: Final = 0.02
 _COMMAND: Final = ("-P", "-X", "faulthandler", "-m", "agentnode.runners.process_main")
 

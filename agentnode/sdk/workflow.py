@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Mapping, Sequence
+from importlib import import_module
 from typing import Any, Final, Generic, ParamSpec, TypedDict, TypeVar, cast
 
 from agentnode.base.durations import Duration, Share, to_ms
@@ -114,6 +115,8 @@ class WorkflowFunction(Generic[P, R]):
         self._keys = keys_of_workflow(options, self._signature.names)
         self._budget = budget
         self._registry = registry
+        # The first start compiles the definition on an event loop, where this import is too slow.
+        import_module("coord.workflow.schemas")
 
     def __repr__(self) -> str:
         return f"<workflow {self.name!r}>"

@@ -32,7 +32,7 @@ from typing import Any, Final
 from agentnode.base import identity
 from agentnode.base.ports import CoordError, HeartbeatItem
 from agentnode.base.process_groups import read_groups
-from agentnode.runners.process_client import SILENT_LEASES, SILENT_S
+from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.worker.keeper_link import Link, Standing
 from agentnode.worker.orphans import adopted_from, status_of, wait_for_orphans
 from coord.client import Client, SessionExpiredError, TaskHandle

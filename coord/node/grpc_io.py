@@ -47,6 +47,12 @@ def _installed_version() -> str:
     return metadata.version("grpcio")
 
 
+def disable_fork_support() -> None:
+    """Make the setting of `coord.client.transport.fork_support` without importing the client, which
+    a process may do after it has imported gRPC, or never."""
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+
+
 def keep_quiet() -> None:
     """Keep what gRPC's core notes of closed connections off standard error, unless the user wants
     it. The rules are those of `poll_in_place`."""

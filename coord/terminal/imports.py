@@ -15,12 +15,20 @@ from contextlib import contextmanager
 def without_collections() -> Iterator[None]:
     """Disable the garbage collector while modules are imported, and freeze what they created, so
     that later collections and the one at exit skip it."""
-    was_enabled, modules = gc.isenabled(), len(sys.modules)
-    gc.disable()
-    try:
+    modules = len(sys.modules)
+    with collector_paused():
         yield
         if len(sys.modules) > modules:
             gc.freeze()
+
+
+@contextmanager
+def collector_paused() -> Iterator[None]:
+    """Disable the garbage collector in a block. It freezes nothing, so a library may use it."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
     finally:
         if was_enabled:
             gc.enable()

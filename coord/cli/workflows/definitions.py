@@ -16,7 +16,6 @@ from coord.client import DefinitionInfo
 from coord.terminal.options import whole
 from coord.terminal.text import counted
 from coord.workflow.bundle import Bundle
-from coord.workflow.describing import definition_data
 
 DefinitionName = Annotated[
     str, typer.Argument(metavar="NAME", help="Definition name (for its latest version) or digest.")
@@ -86,6 +85,8 @@ async def get(cli: Remote, name: DefinitionName) -> None:
     async with cli.client() as client:
         found = await client.workflows.get_definition(name)
     assert found.definition is not None
+    from coord.workflow.describing import definition_data  # slow to import
+
     data = definition_data(found.definition)
     if cli.out.is_json:
         cli.out.json({**_json(found), "definition": data})
