@@ -15,11 +15,10 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import unquote
 
 import structlog
-from cryptography import x509
 
 from coord.codec.principal import principal_in
 from coord.core.auth.queries import (
@@ -47,8 +46,11 @@ from coord.runtime.errors import CallError, ServiceReason
 from coord.runtime.shares import Shares
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.security.identity import Holder, identity_in
-from coord.security.jwts import JwtChecker, JwtError, JwtUser, KeysPendingError
-from coord.security.node_files import is_node
+
+if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
+    from cryptography import x509
+
+    from coord.security.jwts import JwtChecker, JwtUser
 
 UNKNOWN_TOKEN: Final = (
     "the token is not valid: it is unknown, has expired or was revoked; ask an administrator for "
@@ -248,6 +250,10 @@ class Authenticator:
 
     def _read_certificate(self, pem: bytes) -> Caller:
         """Return the caller that a certificate names. TLS has verified who signed it."""
+        from cryptography import x509
+
+        from coord.security.node_files import is_node
+
         certificate = x509.load_pem_x509_certificate(pem)
         for uri in _uris_in(certificate):
             identity = identity_in(uri)
@@ -287,6 +293,8 @@ class Authenticator:
         return self._user(call, text, known)
 
     async def _load(self, jwts: JwtChecker, text: str) -> None:
+        from coord.security.jwts import JwtError
+
         try:
             await asyncio.to_thread(jwts.load, text)
             self._jwts.clear()  # the keys that signed them may be gone
@@ -308,6 +316,8 @@ class Authenticator:
         return found if isinstance(found, Caller) else await found
 
     def _checked(self, jwts: JwtChecker, text: str) -> JwtUser:
+        from coord.security.jwts import JwtError, KeysPendingError
+
         try:
             return jwts.check(text)
         except KeysPendingError as error:
@@ -370,6 +380,8 @@ def _serial_in(certificate: bytes) -> str:
     """Return the serial number of a certificate (PEM), or nothing without one."""
     if not certificate:
         return ""
+    from cryptography import x509
+
     return f"{x509.load_pem_x509_certificate(certificate).serial_number:x}"
 
 
@@ -378,10 +390,14 @@ def _serial_of(certificate: bytes) -> str:
     """Return the serial number of a certificate (DER) as the cluster writes it."""
     if not certificate:
         return ""
+    from cryptography import x509
+
     return f"{x509.load_der_x509_certificate(certificate).serial_number:x}"
 
 
 def _uris_in(certificate: x509.Certificate) -> list[str]:
+    from cryptography import x509
+
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (x509.ExtensionNotFound, ValueError):

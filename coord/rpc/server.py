@@ -13,7 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 import grpc.aio
@@ -93,8 +93,10 @@ from coord.runtime.proposer import ProposerLimits
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
-from coord.security.jwts import JwtChecker, JwtRules
-from coord.security.signing import NodeAuthority
+
+if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
+    from coord.security.jwts import JwtChecker, JwtRules
+    from coord.security.signing import NodeAuthority
 
 MakeService = Callable[[Backend], Service]
 MakeStream = Callable[[Backend, Dispatcher], StreamService[Any]]
@@ -353,7 +355,7 @@ class RpcServer:
             settings.cluster_id,
             secured=settings.certificates is not None,
             forward_keys=None if settings.security is None else settings.security.forward_keys,
-            jwts=None if settings.jwt is None else JwtChecker(settings.jwt, time.monotonic),
+            jwts=None if settings.jwt is None else _jwt_checker(settings.jwt),
         )
 
     def _roots(self) -> bytes:
@@ -420,8 +422,16 @@ class RpcServer:
         await self.history.stop()
 
 
+def _jwt_checker(rules: JwtRules) -> JwtChecker:
+    from coord.security.jwts import JwtChecker
+
+    return JwtChecker(rules, time.monotonic)
+
+
 async def _require_address(address: str) -> None:
     """Raise OSError that says why, if this cannot be listened on: gRPC only says so in its log."""
+    if address.startswith("unix:./"):  # an embedded store
+        return
     host, _, port = address.rpartition(":")
     try:
         found = await asyncio.get_running_loop().getaddrinfo(

@@ -10,9 +10,6 @@ import re
 import unicodedata
 from typing import Final
 
-from cryptography.exceptions import InvalidKey
-from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
-
 MIN_PASSWORD_CHARS: Final = 8
 MAX_PASSWORD_CHARS: Final = 1_024
 
@@ -40,6 +37,8 @@ def hash_password(password: str) -> str:
             f"the password has {len(password)} characters; it must have {MIN_PASSWORD_CHARS} to "
             f"{MAX_PASSWORD_CHARS}"
         )
+    from cryptography.hazmat.primitives.kdf.argon2 import Argon2id  # slow to import
+
     derivation = Argon2id(
         salt=os.urandom(_SALT_BYTES),
         length=_HASH_BYTES,
@@ -72,6 +71,9 @@ def check_hash(text: str) -> None:
 def is_password(password: str, text: str) -> bool:
     """Return whether the hash `text` is that of a password. This takes as long as making it. A text
     that `check_hash` refuses belongs to no password."""
+    from cryptography.exceptions import InvalidKey
+    from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
+
     try:
         check_hash(text)
         if len(password) > MAX_PASSWORD_CHARS:

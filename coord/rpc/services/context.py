@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from google.protobuf.message import Message
 
@@ -59,8 +59,10 @@ from coord.runtime.shares import Shares
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
-from coord.security.signing import NodeAuthority
 from coord.values.front import Values
+
+if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
+    from coord.security.signing import NodeAuthority
 
 T = TypeVar("T")
 

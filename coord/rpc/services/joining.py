@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from coord.codec.auth import AuthKind
 from coord.core.auth.errors import join_refused
@@ -25,8 +25,10 @@ from coord.rpc.services.context import Backend, accepted
 from coord.rpc.services.members import checked_learner
 from coord.rpc.status import refusal
 from coord.runtime import errors
-from coord.security.signing import IssuedCertificate, NewKey, NodeAuthority, key_in
 from coord.security.tokens import hash_of
+
+if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
+    from coord.security.signing import IssuedCertificate, NewKey, NodeAuthority
 
 PATH: Final = "/coord.v1.Auth/Join"
 
@@ -104,6 +106,8 @@ class NodeJoins:
 
 
 def _key_in(request: bytes) -> NewKey:
+    from coord.security.signing import key_in
+
     try:
         return key_in(request)
     except ValueError as error:
