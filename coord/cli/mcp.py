@@ -71,7 +71,7 @@ def _listener(cli: Remote, address: str, *, has_secret: bool) -> socket.socket:
 
     try:
         is_exposed = not is_local(address)
-        if not has_secret and (is_exposed or cli.origin.read().secure):
+        if not has_secret and (is_exposed or cli.is_embedded or cli.origin.read().secure):
             raise CommandError(
                 f"refusing to listen on {address} without --secret, because anyone who can connect "
                 "would get this command's access to the cluster",

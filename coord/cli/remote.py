@@ -17,6 +17,8 @@ from coord.cli.output import Format, Output
 from coord.cli.values import text_argument
 from coord.client import Client
 from coord.client.transport.errors import CoordError, NoLeaderError, TooStaleError, UnavailableError
+from coord.embedded.directory import directory_of
+from coord.embedded.store import store_for_command
 from coord.security.credentials import Origin, origin_of
 from coord.terminal.help import PlainCommand, PlainGroup
 from coord.terminal.options import whole
@@ -40,12 +42,16 @@ class Remote:
     """The arguments of a command's body: a client, which is made when it is first used, and the
     output."""
 
-    def __init__(self, common: Common) -> None:
+    def __init__(self, common: Common, *, may_use_store: bool = True) -> None:
         self.out = Output(common.output or Format.TABLE)
         self.origin = _origin(common)
         self.endpoints = check_endpoints(
-            common.endpoints or self.origin.read().endpoints or DEFAULT_ENDPOINTS
+            common.endpoints
+            or self.origin.read().endpoints
+            or (store_for_command("coord", self.origin) if may_use_store else "")
+            or DEFAULT_ENDPOINTS
         )
+        self.is_embedded = directory_of(self.endpoints) is not None
         self.timeout_ms = common.timeout_ms or DEFAULT_TIMEOUT_MS
         self.given_namespace = common.namespace
         self.timeout_is_given = common.timeout_ms is not None
@@ -127,7 +133,7 @@ def group(name: str, summary: str) -> typer.Typer:
 def check_endpoints(text: str) -> str:
     """Return the endpoints as given. Raise a usage error when one is not host:port."""
     for endpoint in text.split(","):
-        if not is_endpoint(endpoint):
+        if not is_endpoint(endpoint) and directory_of(endpoint) is None:
             raise CommandError(f"endpoint {endpoint.strip()!r} is not HOST:PORT", USAGE)
     return text
 
@@ -139,7 +145,7 @@ def is_endpoint(text: str) -> bool:
 
 
 async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any) -> None:
-    cli = Remote(common)
+    cli = Remote(common, may_use_store=body.__name__ != "login")  # a store has no users
     try:
         await body(cli, **values)
     except TooStaleError as error:

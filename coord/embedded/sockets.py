@@ -28,7 +28,7 @@ def socket_of(endpoint: str) -> Path | None:
 
 def short_path(path: Path) -> Path:
     """Return a path to the same socket that fits in a socket address, for this process only."""
-    if len(os.fsencode(path)) <= _MAX_PATH_BYTES:
+    if len(os.fsencode(path)) <= _MAX_PATH_BYTES and "," not in str(path):  # gRPC splits at commas
         return path
     try:
         return _alias(path.parent, path.parent.stat().st_ino) / path.name

@@ -52,11 +52,12 @@ class Store:
     def __enter__(self) -> Store:
         try:
             self._link.settled.result()
-            if self._link.failure.done():
-                raise StoreError(self._link.failure.result())
         except BaseException:
             self.__exit__()
             raise
+        if self._link.failure.done():
+            self.__exit__()
+            raise StoreError(self._link.failure.result())
         return self
 
     def __exit__(self, *_: object) -> None:

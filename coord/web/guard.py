@@ -7,6 +7,7 @@ name at 127.0.0.1 (DNS rebinding) and so share the origin, which the Host check 
 from __future__ import annotations
 
 import asyncio
+import hmac
 import ipaddress
 import re
 from typing import Final
@@ -51,6 +52,7 @@ class Guard:
             try:
                 check_host(headers, self._settings)
                 check_origin(headers, scope["method"], self._settings)
+                scope = self._with_secret(scope)
                 if not await self._read(body, headers, receive, address):
                     return
             except CoordError as error:
@@ -85,6 +87,22 @@ class Guard:
                 raise busy("too many large requests are in progress")
             if not message.get("more_body"):
                 return True
+
+    def _with_secret(self, scope: Scope) -> Scope:
+        """Require the secret path, if there is one, and restore the part that a proxy stripped.
+        Browsers would send a cookie to other users' ports on the same host too."""
+        secret = self._settings.secret_path
+        if not secret:
+            return scope
+        base, path = self._settings.root_path.removesuffix(secret), scope["path"]
+        if path.startswith(f"{base}/"):
+            path = path.removeprefix(base)
+        if not hmac.compare_digest(path[: len(secret)].encode(errors="replace"), secret.encode()):
+            raise PermissionDeniedError(
+                "this embedded store is private; use the full URL that coord web printed",
+                "PERMISSION_DENIED",
+            )
+        return {**scope, "path": base + path}
 
     def _rooted(self, scope: Scope) -> Scope:
         """Return the scope with a path that includes the root path, which a proxy may strip."""

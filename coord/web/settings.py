@@ -23,6 +23,7 @@ class WebSettings:
     `trust` returns the CA certificates of a secured cluster, and the client certificate if its
     nodes require one. It never supplies an identity: see `coord.web.clients`. `namespace` is used
     for requests that name none. `root_path` is the sub-path behind a proxy, such as "/coord".
+    `secret_path` is its last segment if that is a secret which every request must include.
 
     `kill_node` is set only under `coord dev`. It has the node with this ID killed, does not block,
     and raises CoordError if it cannot."""
@@ -43,6 +44,7 @@ class WebSettings:
     read_timeout_ms: int = 10_000
     write_timeout_ms: int = 30_000
     kill_node: Callable[[str], None] | None = None
+    secret_path: str = ""
 
     def __post_init__(self) -> None:
         if not _ROOT_PATH.fullmatch(self.root_path):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import secrets
 import socket
 from pathlib import Path
 from typing import Annotated, Literal
@@ -94,19 +95,23 @@ async def web(
     _check_options(listen, tls_cert, tls_key, log_format)
     trust, given = tls.ClusterTrust(cli.origin, ca), cli.origin.read()
     certificate = tls.ServerCertificate(tls_cert, tls_key) if tls_cert and tls_key else None
+    # Every user of this machine can connect to a port, but the embedded store is private.
+    secret_path = f"/{secrets.token_hex(16)}" if cli.is_embedded else ""
     settings = WebSettings(
         [endpoint.strip() for endpoint in cli.endpoints.split(",")],
         trust,
         namespace=given.namespace,
         timeout_ms=cli.timeout_ms,
-        root_path=root_path.rstrip("/"),
+        root_path=root_path.rstrip("/") + secret_path,
+        secret_path=secret_path,
         read_only=read_only,
         allowed_hosts=allow_host or (),
         allowed_origins=[origin.lower().rstrip("/") for origin in allow_origin or ()],
         trusted_proxies=[_network(proxy) for proxy in trust_proxy or ()],
         max_streams=max_streams,
     )
-    await serve.find_roots(trust, settings.endpoints, given.token)
+    if not cli.is_embedded:
+        await serve.find_roots(trust, settings.endpoints, given.token)
     with _listener(listen.strip(), settings, insecure, certificate is not None) as listener:
         url = f"{'https' if certificate else 'http'}://{listen}{settings.root_path}"
 

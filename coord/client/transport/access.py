@@ -19,6 +19,7 @@ from coord.client.transport.errors import CoordError, no_trust
 from coord.client.transport.roots import Speaks, ask_roots, greet, roots_of
 from coord.client.transport.stand_in import StandIn, served_cluster, stand_in
 from coord.client.transport.wording import HUNG_UP
+from coord.embedded.sockets import socket_of
 from coord.security.credentials import (
     Credentials,
     CredentialsSource,
@@ -112,7 +113,7 @@ class Access:
     async def explained(self, address: str, error: CoordError, timeout_s: float) -> CoordError:
         """Return why no connection could be made, or `error` if there is no more to say. A node
         that closes a connection at once may speak something else."""
-        if error.message != HUNG_UP:
+        if error.message != HUNG_UP or socket_of(address) is not None:
             return error
         greeting = await greet(address, min(timeout_s, _GREETING_S))
         if greeting.speaks is not Speaks.TLS:

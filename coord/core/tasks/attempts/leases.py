@@ -41,6 +41,7 @@ from coord.core.tasks.transitions import (
 )
 
 _RESTORED: Final = "the cluster was restored"  # stored, so it must not change
+_EMBEDDED_LEVEL: Final = 9
 
 
 class ItemOutcome(NamedTuple):
@@ -216,11 +217,18 @@ def _lose_lease(
     else:
         is_dead = task.lost_leases >= lost_leases_allowed(task)
         delay_ms = return_delay_ms(serial, task.lost_leases)
+        if ctx.level >= _EMBEDDED_LEVEL and _has_embedded_holder(tables, task):
+            delay_ms = 0  # the next run of a killed script resumes immediately
     if is_dead:
         give_up(ctx, tables, queue, task)
     else:
         try_again(ctx, tables, queue, task, delay_ms)
     ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
+
+
+def _has_embedded_holder(tables: TaskTables, task: Task) -> bool:
+    session = None if task.lease is None else tables.sessions.sessions.get(task.lease.session_id)
+    return session is not None and session.is_embedded
 
 
 def _time_out_attempt(
