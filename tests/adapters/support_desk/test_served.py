@@ -66,6 +66,19 @@ async def test_a_refund_on_the_page_and_in_the_dashboard(tmp_path: Path) -> None
         await tab.sees("Thank you for your patience. Order 20 is refunded.")
 
 
+async def test_the_page_reopens_a_stream_unless_its_ticket_is_gone(tmp_path: Path) -> None:
+    async with chromium() as browser, served(tmp_path / "run") as url:
+        tab = await browser.tab()
+        await tab.open(url)
+        await tab.page.route("**/events", lambda route: route.fulfill(status=502), times=3)
+        await tab.press("Send")
+        await tab.press("Approve")
+        await tab.sees("Thank you for your patience. Order 20 is refunded.")
+        await tab.page.route("**/events", lambda route: route.fulfill(status=404))
+        await tab.page.reload()
+        await tab.sees("This ticket no longer exists.")
+
+
 @pytest.mark.timeout(900)
 async def test_a_small_real_model_answers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The model is too small to use tools reliably, so any answer will do."""
