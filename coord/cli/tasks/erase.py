@@ -56,7 +56,8 @@ async def erase(
         list[str] | None, _repeated("--label", "KEY=VALUE", "Erase what has all of these labels")
     ] = None,
     run: Annotated[
-        list[str] | None, _repeated("--run", "ID", "Erase this task or workflow")
+        list[str] | None,
+        _repeated("--run", "ID", "Erase this task or workflow. For a reused ID, write ID@REVISION"),
     ] = None,
     board: Annotated[list[str] | None, _repeated("--board", "NAME", "Erase this board")] = None,
     mailbox: Annotated[
@@ -109,6 +110,7 @@ async def erase(
         history = await client.history.status()
         eraser = Eraser(client._core, selection)
         plan = await _first_scan(eraser)
+        _require_unique_ids(eraser)
         limits = [*_unattributed(eraser), *(_OF_TENANT if everything else _OF_PERSON), *_OUTSIDE]
         if not everything and (history.gaps or history.excluded_queues or not history.enabled):
             limits.insert(0, "unlabelled descendants of purged runs that the history lacks")
@@ -154,6 +156,16 @@ async def _first_scan(eraser: Eraser) -> Plan:
             return await eraser.scan()
     except UnimplementedError as error:
         raise CommandError("this cluster is too old for coord erase; upgrade its nodes") from error
+
+
+def _require_unique_ids(eraser: Eraser) -> None:
+    """Choosing the newest run would make each repetition erase another one."""
+    if problems := [
+        f"{len(exact):,} runs have the ID {given!r} (oldest first: {', '.join(exact)})"
+        for given, exact in eraser.planner.ambiguous().items()
+    ]:
+        remedy = "nothing was erased, so pass the ones that you mean to --run, or use --label"
+        raise CommandError("; ".join([*problems, remedy]), USAGE)
 
 
 async def _erase(eraser: Eraser, grace_s: float, *, wait: bool) -> dict[str, str]:
@@ -207,11 +219,6 @@ def _warn(eraser: Eraser, plan: Plan, threads: list[str]) -> None:
 
 
 def _unattributed(eraser: Eraser) -> Iterator[str]:
-    if reused := eraser.planner.reused_ids():
-        yield (
-            f"earlier workflows with the same ID ({_some(reused)}); repeating --run erases the "
-            "next one, which may be another person's"
-        )
     for kind, queues in eraser.planner.unattributed().items():
         yield (
             f"{_counted(len(queues), kind)} whose runs are no longer known, until they expire "

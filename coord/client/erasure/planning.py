@@ -62,16 +62,22 @@ class Planner:
         self._workflows: dict[str, dict[int, Erasable]] = defaultdict(dict)  # by ID and serial
         self._workflow_ids: dict[int, str] = {}
         self._chosen: set[int] = set()
+        # The runs that each given ID can mean. Only the first scan counts, because IDs are reused.
+        self._named: dict[str, dict[int, str]] = defaultdict(dict)
+        self._unresolved = set(selection.names.get("runs", ()))
         self._mailboxes = set(selection.names.get("mailboxes", ()))
         self._unknown: dict[int, list[tuple[str, str]]] = defaultdict(list)  # by source
         self.missing = {(kind, one) for kind, names in selection.names.items() for one in names}
 
     def add(self, kind: str, record: Erasable) -> None:
         """Take a record. Runs come last, and live ones after those of the history."""
-        selection, group = self._selection, "runs" if kind in RUNS else kind
-        is_named = record.name in selection.names.get(group, ())
-        self.missing.discard((group, record.name))
-        record.matches |= selection.everything or (is_named and not record.is_workflow)
+        selection = self._selection
+        if kind in RUNS:
+            is_named = self._resolve(record)
+        else:
+            is_named = record.name in selection.names.get(kind, ())
+            self.missing.discard((kind, record.name))
+        record.matches |= selection.everything or is_named
         is_linked = record.parent or record.workflow_id or record.forked_from or record.mailbox
         if kind in LEFTOVERS and not (record.matches or record.differs):
             self._unknown[record.parent].append((kind, record.name))
@@ -81,7 +87,7 @@ class Planner:
             self._workflows[record.name][record.serial] = record
             self._workflow_ids[record.serial] = record.name
         self._unknown.pop(record.serial, None)
-        if not (record.matches or is_linked or is_named or record.serial in self._runs):
+        if not (record.matches or is_linked or record.serial in self._runs):
             return
         if kind in RUNS:
             self._runs[record.serial] = record
@@ -96,16 +102,18 @@ class Planner:
                 found[kind].append(queue)
         return dict(found)
 
-    def reused_ids(self) -> list[str]:
-        """Return the named workflow IDs that also belong to workflows outside the plan."""
-        named = self._selection.names.get("runs", ())
-        return [one for one in named if self._workflows.get(one, {}).keys() - self._chosen]
+    def ambiguous(self) -> dict[str, list[str]]:
+        """Return the given IDs that several runs have, each with their exact IDs, oldest first."""
+        return {
+            given: [runs[serial] for serial in sorted(runs)]
+            for given, runs in self._named.items()
+            if len(runs) > 1
+        }
 
     def plan(self) -> Plan:
         """End a scan. A run is younger than those that it descends from, so one pass suffices."""
         plan, spared = Plan(), set[int]()
-        for name in self._selection.names.get("runs", ()):
-            self._chosen.update(sorted(self._workflows.get(name, ()))[-1:])
+        self._unresolved.clear()
         for serial, run in sorted(self._runs.items()):
             if not self._covers(run):
                 continue
@@ -129,6 +137,15 @@ class Planner:
         """Note that the runs of a plan are gone."""
         for run in plan.runs:
             del self._runs[run.serial]
+
+    def _resolve(self, run: Erasable) -> bool:
+        """Return whether the selection names a run, as ID or as ID@REVISION."""
+        exact = f"{run.name}@{run.serial}"
+        matching = self._unresolved & {run.name, exact}
+        for given in matching:
+            self._named[given][run.serial] = exact
+            self.missing.discard(("runs", given))
+        return bool(matching)
 
     def _covers(self, record: Erasable) -> bool:
         if (

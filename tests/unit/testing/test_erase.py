@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import re
 import sys
 from collections.abc import AsyncIterator
 from typing import Any
@@ -270,14 +271,37 @@ async def test_purged_forks_of_an_unlabelled_workflow(cluster: LocalCluster) -> 
     assert await ids(cluster.client) == []
 
 
-async def test_earlier_workflows_with_a_named_id_are_reported(cluster: LocalCluster) -> None:
+async def test_a_repeat_spares_other_workflows_with_the_same_id(cluster: LocalCluster) -> None:
     cluster.work(people.agent)
     for _ in range(2):
         await cluster.client.workflows.start(people.inner, "x", workflow_id="w", retention_ms=1)
         await cluster.advance(seconds=5)
-    report = await erase(cluster, "--run w")
-    assert report["counts"]["workflows"] == 1
-    assert report["not_reached"][0].startswith("earlier workflows with the same ID (w)")
+    before = await ids(cluster.client)
+    with pytest.raises(CommandError, match="2 runs have the ID 'w'") as refused:
+        await erase(cluster, "--run w")
+    assert await ids(cluster.client) == before
+    _, newest = re.findall(r"w@\d+", str(refused.value))
+    for counts in {"workflows": 1, "tasks": 1}, {}:
+        assert (await erase(cluster, f"--run {newest}"))["counts"] == counts
+        assert await ids(cluster.client) == before[2:]
+
+
+async def test_an_id_that_is_reused_during_the_erasure_is_spared(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    flows, proceed = cluster.client.workflows, eraser.Eraser.erase
+    cluster.work(people.agent)
+    await flows.start(people.inner, "annika", workflow_id="w", retention_ms=1)
+    await cluster.advance(seconds=5)
+
+    async def after_reuse(self: eraser.Eraser, cleanup_s: float) -> int:
+        await flows.start(people.inner, "bobby", workflow_id="w")
+        return await proceed(self, cleanup_s)
+
+    monkeypatch.setattr(eraser.Eraser, "erase", after_reuse)
+    assert (await erase(cluster, "--run w"))["counts"]["workflows"] == 1
+    await flows.wait("w")
+    assert rows_with(cluster, "bobby")
 
 
 async def test_a_label_that_resembles_a_fork_links_nothing(cluster: LocalCluster) -> None:
