@@ -201,7 +201,7 @@ class Leading:
             self._context.election.voted(self._context.now())
             self.reads.fail_all()
             self.proposals.clear()
-            self._succession = Succession(self._context)
+            self._succession.stopped_leading()
             self._account.stop_leading()
         self._transfer.leader_is(leader_id)
 

@@ -9,27 +9,36 @@ import math
 from collections.abc import Collection
 from typing import Final
 
-from coord.replication.raft.health import Condition
+from coord.replication.raft.health import RECOVERED_S, Condition
 from coord.replication.raft.replica_context import ReplicaContext
 
 GRACE_S: Final = 1.0  # for followers to run into the same problem and report it
 PATIENCE_S: Final = 30.0  # of a leader that still serves, before it tries a doubtful transfer
+RELAPSE_S: Final = 10.0  # a fault that returns this soon after an election may come from leading
 
 
 class Succession:
-    """The choice of a successor, within one term."""
+    """The choice of a successor."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._health = context.health
-        self._unfit_since = math.inf
-        self._tried_at = -math.inf
+        self._yielded_at = -math.inf  # in an earlier term
+        self._tried_at: dict[str, float] = {}  # in this term, by peer
+        self._leads_since = self._unfit_since = math.inf
         self._decide_at: float | None = None
         self._needed_index = 0  # what a successor must have stored by then
+
+    def stopped_leading(self) -> None:
+        """End the term."""
+        self._yielded_at = max([self._yielded_at, *self._tried_at.values()])
+        self._tried_at, self._decide_at = {}, None
+        self._leads_since = self._unfit_since = math.inf
 
     def choose(self, now: float, able: Collection[str]) -> str | None:
         """Return the peer among `able` that should take over now, if any. Call it at every tick."""
         context, health = self._context, self._health
+        self._leads_since = min(self._leads_since, now)
         is_unfit = health.reported >= Condition.IMPAIRED
         self._unfit_since = min(self._unfit_since, now) if is_unfit else math.inf
         better = self._better_peers(now, able) if is_unfit else {}
@@ -40,17 +49,25 @@ class Succession:
         elif now >= self._decide_at and health.condition == health.reported:
             self._decide_at, stored = None, context.engine.match_index
             if current := [peer for peer in better if stored(peer) >= self._needed_index]:
-                self._tried_at = now
-                return min(current, key=lambda peer: (better[peer], -stored(peer), peer))
+                chosen = min(current, key=lambda peer: (better[peer], -stored(peer), peer))
+                self._tried_at[chosen] = now
+                return chosen
         return None
+
+    def _has_relapsed(self) -> bool:
+        """Return whether this node recently handed over, and became unfit as soon as it led again.
+        Other recovered nodes would probably do the same."""
+        return self._unfit_since < min(
+            self._leads_since + RELAPSE_S, self._yielded_at + RECOVERED_S
+        )
 
     def _better_peers(self, now: float, able: Collection[str]) -> dict[str, int]:
         """Return the conditions of the voters that would lead better, with a majority to commit."""
         context, limit = self._context, self._health.reported
-        if limit is Condition.IMPAIRED:
-            if now < self._tried_at + PATIENCE_S:  # each attempt pauses writes
-                return {}
-            if now < self._unfit_since + PATIENCE_S:  # the nodes may be affected in turn
+        failed: list[str] = []
+        if limit is Condition.IMPAIRED:  # this node still serves, and each attempt pauses writes
+            failed = [peer for peer, at in self._tried_at.items() if now < at + PATIENCE_S]
+            if self._has_relapsed() and now < self._unfit_since + PATIENCE_S:
                 limit = Condition.RECOVERED
         progress, since = context.account.current(), now - context.settings.election.max_s
         writers = {
@@ -65,4 +82,4 @@ class Succession:
         writes_too = "log" not in faults and context.write_block_reason is None
         if len(writers) + writes_too < context.electorate.quorum:
             return {}
-        return {peer: condition for peer, condition in writers.items() if condition < limit}
+        return {peer: its for peer, its in writers.items() if its < limit and peer not in failed}

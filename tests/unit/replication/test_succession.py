@@ -81,9 +81,35 @@ def test_a_fault_that_follows_the_leader_does_not_make_leadership_circle() -> No
     for _ in range(8):
         cluster.stores = dict.fromkeys(cluster.nodes, StoreState()) | {cluster.leaders[-1]: FAILING}
         cluster.run(3)
-    assert cluster.leaders == ["n1", "n2", "n3"]
-    cluster.run(15)
-    assert cluster.leaders[3:] == ["n1"], "a lasting fault is worse than a past one"
+    assert cluster.leaders == ["n1", "n2", "n3", "n1"], "each node hands over once"
+    cluster.run(18)
+    assert cluster.leaders[4:] == ["n2"], "a lasting fault is worse than a past one"
+
+
+@pytest.mark.parametrize("fault", [FAILING, StoreState(0), StoreState(fault=DiskFault.LOW)])
+def test_a_node_that_has_just_recovered_takes_over_within_5_s(fault: StoreState) -> None:
+    cluster = Cluster()
+    cluster.stores |= {"n2": FAILING, "n3": FAILING}
+    cluster.run(1)
+    healthy = dict.fromkeys(cluster.nodes, StoreState())
+    for handovers in 1, 2, 3:
+        cluster.stores = healthy | {cluster.leaders[-1]: fault}
+        cluster.run(5)
+        assert len(cluster.leaders) == 1 + handovers
+        cluster.stores = healthy
+        cluster.run(10 if handovers == 2 else 0)  # a later fault of n1 is no relapse
+
+
+def test_a_failed_transfer_does_not_delay_one_to_another_node() -> None:
+    cluster = Cluster()
+    outbox = cluster.nodes["n1"].up().context.outbox
+    transmit = outbox.transmit
+    outbox.transmit = lambda peer, message: (
+        (peer, message["type"]) == ("n2", "timeout_now") or transmit(peer, message)
+    )
+    cluster.stores["n1"] = FAILING
+    cluster.run(ReplicaSettings().transfer_s + 3)
+    assert cluster.leaders == ["n1", "n3"]
 
 
 def test_a_leader_with_little_space_picks_a_healthy_node_and_stays_ready() -> None:
