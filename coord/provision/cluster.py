@@ -107,6 +107,15 @@ class ClusterFiles:
         trust.save(self.directory / _AUTHORITY)
         self._renew(trust, token)
 
+    def without_key_on_nodes(self) -> ClusterFiles:
+        """Delete the CA's key from the nodes' directories, and keep it out of them from now on."""
+        self._trust()  # their copies must not be the last ones
+        offline = replace(self, plan=replace(self.plan, offline_authority=True))
+        offline._write_record()
+        for node in self.plan.nodes:
+            (self.certificates_of(node.node_id) / KEY).unlink(missing_ok=True)
+        return offline
+
     def certify_user(self, name: str) -> Path:
         """Make a file with a certificate for a user, and return its path."""
         if not _USER.fullmatch(name):

@@ -62,7 +62,8 @@ def init(
         typer.Option(
             "--offline-authority",
             help="Keep the key of the certificate authority (CA) off the nodes. They then cannot "
-            "admit new nodes with join tokens.",
+            "accept join tokens or renew their own certificates. For an existing cluster, combine "
+            "it with --renew or --new-authority.",
         ),
     ] = False,
     add: Annotated[
@@ -105,7 +106,7 @@ def init(
         raise CommandError("--keep-old requires --new-authority", USAGE)
     if drop_legacy_usage and not renew:
         raise CommandError("--drop-legacy-usage requires --renew", USAGE)
-    fresh = (nodes, cluster_id, client_certificates or None, offline_authority or None)
+    fresh = (nodes, cluster_id, client_certificates or None, (offline_authority and add) or None)
     if changes and any(value is not None for value in fresh):
         raise CommandError(
             f"{changes[0]} modifies an existing cluster and accepts only --dir", USAGE
@@ -117,9 +118,9 @@ def init(
     if add is not None:
         setup.add(add)
     elif renew:
-        setup.renew(drop_legacy_usage=drop_legacy_usage)
+        setup.renew(drop_legacy_usage=drop_legacy_usage, offline=offline_authority)
     elif new_authority:
-        setup.replace_authority(KEEP if keep_old is None else keep_old)
+        setup.replace_authority(KEEP if keep_old is None else keep_old, offline=offline_authority)
     else:
         setup.begin(nodes, cluster_id, client_certificates, offline_authority)
 

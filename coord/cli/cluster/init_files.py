@@ -65,24 +65,28 @@ class Setup:
             files = _existing(self._directory, self._days).add(node)
         self._show(files, _how_to_add(files, node))
 
-    def renew(self, *, drop_legacy_usage: bool = False) -> None:
+    def renew(self, *, drop_legacy_usage: bool = False, offline: bool = False) -> None:
         """Replace all certificates."""
         with _explained():
             files = _existing(self._directory, self._days)
             if drop_legacy_usage:
                 files = replace(files, legacy=False)
+            if offline:
+                files = files.without_key_on_nodes()
             files.renew()
-        self._show(files, _how_to_renew(files, "The certificates were renewed."))
+        self._show(files, _how_to_renew(files, "The certificates were renewed.", offline))
 
-    def replace_authority(self, keep: str) -> None:
+    def replace_authority(self, keep: str, *, offline: bool = False) -> None:
         """Replace the authority too. The old one stays trusted for the period `keep`."""
         kept_ms = 0 if keep == "0" else period_ms(keep, "--keep-old")
         with _explained():
             files = _existing(self._directory, self._days)
+            if offline:
+                files = files.without_key_on_nodes()
             files.replace_authority(dt.timedelta(milliseconds=kept_ms))
         trusted = f"stays trusted for {keep}" if kept_ms else "is no longer trusted"
         what = f"The CA and all certificates were replaced. The old CA {trusted}."
-        self._show(files, _how_to_renew(files, what))
+        self._show(files, _how_to_renew(files, what, offline))
 
     def _show(self, files: ClusterFiles, lines: Iterator[str]) -> None:
         if self._out.is_json:
@@ -174,6 +178,10 @@ def _how_to_begin(files: ClusterFiles, state: str) -> Iterator[str]:
     yield ""
     authority = files.directory / "authority"
     yield f"Keep {authority} safe: anyone with the CA's key can impersonate any node or user."
+    if not plan.offline_authority:
+        yield "Each node's directory also has that key, for join tokens and automatic renewal."
+        directory = shlex.quote(str(files.directory))
+        yield f"To remove it: coord init --dir {directory} --renew --offline-authority"
 
 
 def _how_to_add(files: ClusterFiles, node: NodePlan) -> Iterator[str]:
@@ -194,13 +202,18 @@ def _how_to_add(files: ClusterFiles, node: NodePlan) -> Iterator[str]:
     yield f"  coord member promote {node.node_id}"
 
 
-def _how_to_renew(files: ClusterFiles, what: str) -> Iterator[str]:
+def _how_to_renew(files: ClusterFiles, what: str, withdrawn: bool) -> Iterator[str]:
     yield what
     yield "The nodes reload them as soon as the files are in place, without a restart."
     for node in files.plan.nodes:
         if not node.is_local:
             source = shlex.quote(str(files.certificates_of(node.node_id)))
             yield f"  scp -rp {source} {node.host}:coord-{node.node_id}/"
+            if withdrawn:
+                yield f"  ssh {node.host.strip('[]')} rm -f coord-{node.node_id}/tls/ca.key"
+    if withdrawn:
+        yield "Without the CA's key, nodes accept no join tokens and renew no certificates."
+        yield "If a node joined with a token, create its tls directory with --add, and copy it too."
     yield f"The administrator's credentials were also replaced: {files.credentials}"
     if (files.directory / "users").exists():
         yield f"So were the users' credentials in {files.directory / 'users'}."

@@ -95,3 +95,21 @@ def test_a_bad_period_changes_nothing(cli: Cli, tmp_path: Path) -> None:
     before = (tmp_path / "c/authority/ca.crt").read_bytes()
     assert "must be a duration" in cli("init", *place, "--new-authority", "--keep-old", "soon").err
     assert (tmp_path / "c/authority/ca.crt").read_bytes() == before
+
+
+@pytest.mark.parametrize("change", ["--renew", "--new-authority"])
+def test_the_ca_key_can_be_taken_off_the_nodes(cli: Cli, tmp_path: Path, change: str) -> None:
+    init = ("init", "--dir", str(tmp_path / "c"))
+    assert "--renew --offline-authority" in cli(*init, "--nodes", "n1=host1").out
+    assert "ssh host1 rm -f coord-n1/tls/ca.key" in cli(*init, change, "--offline-authority").out
+    cli(*init, "--renew")
+    cli(*init, "--add", "n2=host2")
+    assert [key.parent.name for key in tmp_path.rglob("ca.key")] == ["authority"]
+
+
+def test_the_last_copies_of_the_ca_key_stay(cli: Cli, tmp_path: Path) -> None:
+    init = ("init", "--dir", str(tmp_path / "c"))
+    cli(*init)
+    (tmp_path / "c/authority/ca.key").unlink()
+    assert "the CA's private key" in cli(*init, "--renew", "--offline-authority").err
+    assert len(list(tmp_path.rglob("ca.key"))) == 3
