@@ -13,8 +13,10 @@ from coord.backup.errors import BackupError
 from coord.backup.locations import Location, open_destination
 from coord.backup.manifest import DIRECTORY, BackupInfo
 from coord.backup.saving import save
+from coord.history.copier import COPY_LEVEL
 from coord.pb import backup_pb2 as pb
 from coord.recovery.errors import RecoveryError
+from coord.recovery.history import history_items
 from coord.recovery.stopped import StoppedNode, open_stopped
 from coord.runtime.state_copy import StateCopy
 
@@ -26,6 +28,7 @@ async def back_up_directory(
     max_stale_ms: int | None = None,
     *,
     skip_missing: bool = False,
+    history: bool = False,
 ) -> BackupInfo:
     """Back up a stopped node without changing its directory. This blocks the event loop while the
     state loads. Raises BackupError."""
@@ -36,14 +39,24 @@ async def back_up_directory(
                     f"the age of the state in {data_dir} is unknown, because other nodes may have "
                     "accepted writes; omit --max-stale-ms"
                 )
-            async with aclosing(_parts(node, skip_missing)) as parts:
+            if history and node.machine.state.level < COPY_LEVEL:
+                raise BackupError(
+                    f"the cluster in {data_dir} has not completed its upgrade, so its backups "
+                    "cannot include the run history; omit --history"
+                )
+            async with aclosing(_parts(node, skip_missing, history)) as parts:
                 return await save(parts, destination, key)
     except RecoveryError as error:
         raise BackupError(str(error)) from error
 
 
-async def _parts(node: StoppedNode, skip_missing: bool) -> AsyncGenerator[pb.BackupPart]:
+async def _parts(
+    node: StoppedNode, skip_missing: bool, history: bool
+) -> AsyncGenerator[pb.BackupPart]:
+    saved: set[bytes] = set()
+
     async def read_values(keys: Sequence[bytes]) -> list[bytes]:
+        saved.update(keys)
         found = []
         for key, stored in zip(keys, node.read_values(keys), strict=True):
             if stored is None and not skip_missing:
@@ -70,4 +83,8 @@ async def _parts(node: StoppedNode, skip_missing: bool) -> AsyncGenerator[pb.Bac
     yield pb.BackupPart(manifest=manifest)
     with closing(StateCopy(state)) as copy:
         async for part in copy.parts(read_values):
+            if part.digest and history:  # the digest ends the backup
+                with closing(history_items(node, saved)) as items:
+                    for item in items:
+                        yield pb.BackupPart(history=[item])
             yield part

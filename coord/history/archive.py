@@ -6,7 +6,7 @@ values that the backup does not have yet. The last page has no records."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -16,7 +16,7 @@ import msgpack
 
 from coord.codec.values import plain_of, ref_unpacker
 from coord.core.base.values import KEY_BYTES, Ref, key_of
-from coord.core.history.state import HistorySettings
+from coord.core.history.state import HistorySettings, history_tables
 from coord.core.state import State
 from coord.history.blocks import heads_in
 from coord.history.catalog import Gap
@@ -50,22 +50,54 @@ class _Start(NamedTuple):
     budget_bytes: int
 
 
+def _start_of(state: State) -> _Start:
+    tables = history_tables(state)
+    settings = tables.settings
+    return _Start(
+        state.revision,
+        state.wall_ms,
+        next(tables.erasures.keys_between(reverse=True), settings.horizon),
+        settings.began_wall_ms,
+        settings.retention_ms,
+        settings.budget_bytes,
+    )
+
+
+def _new_values(page: Page, saved: set[bytes]) -> dict[bytes, int]:
+    """Return the sizes of a page's values that are not in `saved`, and add their keys to it."""
+    held = HELD.iter_unpack(b"".join([one.row[7] for one in page.records]))
+    sizes = {key: size for key, size in held if key not in saved}
+    saved.update(sizes)
+    return sizes
+
+
+def items_of_store(
+    store: Store,
+    state: State,
+    saved: set[bytes],
+    read: Callable[[Sequence[bytes]], Sequence[bytes | None]],
+) -> Iterator[bytes]:
+    """The blocking form of `ArchiveWriter.items`, for a store that is up to date with `state`."""
+    start, reader = _start_of(state), PageReader()
+    yield _START + msgpack.packb(start)
+    wanted = Wanted(start.wall_ms - start.retention_ms, _NEVER, start.revision)
+    while True:
+        if (page := reader.read(wanted, store)) is not None:
+            yield _PAGE + page.encode()
+            for key in _new_values(page, saved):
+                yield _VALUE + key + (read([key])[0] or b"")
+            if not page.records:
+                return
+            wanted = wanted._replace(last=page.last)
+
+
 class ArchiveWriter:
     """The history up to the revision that `state` has at this object's creation."""
 
     def __init__(self, history: History, state: State, values: Values) -> None:
         self._history = history
         self._values = values
-        settings = history.tables.settings
-        erased = next(history.tables.erasures.keys_between(reverse=True), settings.horizon)
-        self._start = _Start(
-            state.revision,
-            state.wall_ms,
-            erased,
-            settings.began_wall_ms,
-            settings.retention_ms,
-            settings.budget_bytes,
-        )
+        self._start = _start_of(state)
 
     async def items(self, saved: set[bytes], read: ReadValues) -> AsyncGenerator[list[bytes]]:
         """Yield the items, a few at a time. `saved` has the keys of the backup's values, and `read`
@@ -83,9 +115,7 @@ class ArchiveWriter:
                 raise errors.busy(_RETRY_MS, why) from error
             took_s = now() - began
             if page is not None:
-                held = HELD.iter_unpack(b"".join([one.row[7] for one in page.records]))
-                sizes = {key: size for key, size in held if key not in saved}
-                saved.update(sizes)
+                sizes = _new_values(page, saved)
                 with self._values.pin(keys := list(sizes)):
                     yield [_PAGE + page.encode()]
                     while some := keys[:MAX_KEYS]:

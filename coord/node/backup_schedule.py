@@ -142,7 +142,9 @@ class BackupSchedule:
             await self._submit(BackupKind.RECORD_BACKUP, record)
             await self._advance(series_id, slot)
             self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
-            for pruned in await asyncio.to_thread(series.prune, name, config.backup_keep):
+            for pruned in await asyncio.to_thread(
+                series.prune, name, config.backup_keep, key, history=history
+            ):
                 self._log.info("backup.pruned", path=place.path(pruned))
         return problem
 

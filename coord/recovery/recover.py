@@ -15,8 +15,11 @@ from typing import Final, NamedTuple
 
 from coord.codec.snapshot import SnapshotEncoder
 from coord.core.base.values import Ref
+from coord.history.archive import ArchiveReader
+from coord.history.store import ERRORS
 from coord.recovery.errors import RecoveryError
 from coord.recovery.files import IDENTITY, explaining_disk_errors, locked, node_files, remove
+from coord.recovery.history import history_items
 from coord.recovery.seed import BATCH_BYTES, Target, write_seed
 from coord.recovery.stopped import StoppedNode
 from coord.replication.port import Member
@@ -30,20 +33,26 @@ _KEPT: Final = "before-recovery-"
 
 class Recovered(NamedTuple):
     """`previous_files` is the folder with the old files. `missing_values` counts the values that
-    were missing or damaged, and is None after `finish_interrupted`."""
+    were missing or damaged, and is None after `finish_interrupted`. `history_error` says why the
+    run history was left behind."""
 
     previous_files: Path
     missing_values: int | None
+    history_error: str = ""
 
 
 class _Survivor:
-    """The state of a stopped node, as a `Source`. A missing value is left out, because this may be
-    the last copy of everything else."""
+    """The state of a stopped node, as a `Source`. Reading its values also writes its run history
+    into `staging`. What cannot be read is left out, because this may be the last copy of the
+    rest."""
 
-    def __init__(self, node: StoppedNode) -> None:
+    def __init__(self, node: StoppedNode, staging: Path, fs: FileSystem) -> None:
         self.name = str(node.path)
         self.missing_values = 0
+        self.history_error = ""
         self._node = node
+        self._staging = staging
+        self._fs = fs
 
     def chunks(self) -> Iterator[bytes]:
         with contextlib.closing(SnapshotEncoder(self._node.machine.freeze())) as encoder:
@@ -56,6 +65,19 @@ class _Survivor:
                     self.missing_values += 1
                 else:
                     yield key, stored
+        yield from self._history({ref.key for ref in refs})
+
+    def _history(self, saved: set[bytes]) -> Iterator[tuple[bytes, bytes]]:
+        node, folder = self._node, self._staging / "history"
+        reader = ArchiveReader(node.machine.state.revision, set(saved))
+        try:
+            with contextlib.closing(history_items(node, saved, self._staging)) as items:
+                yield from reader.read(items, folder)
+        except (RecoveryError, *ERRORS) as error:
+            self.history_error = str(error)
+            remove(folder)
+        if folder.exists():
+            self._fs.fsync_dir(str(folder))
 
 
 def count_missing_values(node: StoppedNode) -> int:
@@ -96,7 +118,8 @@ def recover(
     """Make `own` the only member of a new cluster with the state of `node`, which the caller keeps
     open. Raises RecoveryError."""
     fs, path = fs or OsFileSystem(), node.path
-    staging, survivor = path / _STAGING, _Survivor(node)
+    staging = path / _STAGING
+    survivor = _Survivor(node, staging, fs)
     with explaining_disk_errors(path):
         try:
             remove(staging)
@@ -111,7 +134,7 @@ def recover(
         kept = next(folder for folder in folders if not folder.exists())
         replace_file(fs, str(path / RECOVERING_NAME), kept.name.encode())
         _swap(fs, path, kept)
-    return Recovered(kept, survivor.missing_values)
+    return Recovered(kept, survivor.missing_values, survivor.history_error)
 
 
 def finish_interrupted(path: Path, fs: FileSystem | None = None) -> Recovered | None:

@@ -16,11 +16,14 @@ from coord.codec.errors import CodecError
 from coord.codec.snapshot import decode_snapshot
 from coord.core.base.table import SnapshotFormatError
 from coord.core.machine import Machine
+from coord.history.capture import Capture
+from coord.history.values import HeldValues
 from coord.recovery.errors import RecoveryError
 from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.membership import decode_members
 from coord.replication.recovery import recover_log
 from coord.runtime.gc import building
+from coord.values.front import Values
 from coord.values.sqlite import SqliteStore
 from coord.wal import (
     CleanStop,
@@ -45,7 +48,7 @@ class StoppedNode:
     `machine` has applied the log up to `index`, an entry of `term`. Its `state.wall_ms` is the Unix
     time of the last write that this node received. `voters` are the voting members at that point,
     or () if the directory does not record them. `was_voting` is False for a node that was still
-    copying the state from the others."""
+    copying the state from the others. `logged_runs` has the runs recorded since the snapshot."""
 
     path: Path
     cluster_id: str
@@ -55,6 +58,7 @@ class StoppedNode:
     term: int
     voters: tuple[str, ...]
     was_voting: bool
+    logged_runs: Capture = field(repr=False)
     _store: SqliteStore = field(repr=False)
     _logged_values: dict[bytes, bytes] = field(repr=False)  # these may not be in the store yet
 
@@ -123,10 +127,14 @@ def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
         )
     machine = Machine.from_rows(decode_snapshot(store.read_chunks(meta))) if meta else Machine()
     values: dict[bytes, bytes] = {}
+    runs = Capture(Machine().state, HeldValues(Values()))
+    runs.skip_to(machine.state)
     for command, _, _ in later:
         if command.startswith(REGULAR):
             applied = machine.apply(to_batch(command[1:]))
             values.update((ref.key, stored) for ref, stored in applied.values)
+            runs.entry_applied(applied.events)
+            runs.queued_bytes = 0  # the log's size is the bound here
     _, index, term = log.entries[-1]
     return StoppedNode(
         Path(directory.path),
@@ -137,6 +145,7 @@ def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
         term,
         _voters(vote, meta, later),
         was_voting=vote.join_state.standing is Standing.VOTES,
+        logged_runs=runs,
         _store=SqliteStore(directory.value_directory, read_only=True),
         _logged_values=values,
     )

@@ -70,6 +70,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.runtime",
     ),
     "coord.recovery": (
+        "coord.history",
         "coord.backup",
         "coord.backup.verify",
         "coord.codec",
@@ -79,7 +80,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.values",
         "coord.wal",
     ),
-    "coord.backup.stopped": ("coord.backup", "coord.recovery", "coord.runtime"),
+    "coord.backup.stopped": ("coord.backup", "coord.history", "coord.recovery", "coord.runtime"),
     "coord.metrics": (
         "coord.core",
         "coord.histogram",
@@ -236,6 +237,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "chaos.handlers": ("agentnode", "coord.client"),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
     "chaos.nodes": (
+        "coord.replication",
         "coord.history",
         "coord.values",
         "coord.wal",

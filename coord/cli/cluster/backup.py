@@ -17,7 +17,7 @@ from coord.backup.listing import list_backups
 from coord.backup.locations import is_encrypted, open_backup
 from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
 from coord.cli.cluster.restore import node_in, restored_facts, restored_lines, warn_about_owner
-from coord.cli.exits import USAGE, CommandError, require_posix
+from coord.cli.exits import require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
 from coord.terminal.help import PlainCommand
@@ -80,14 +80,17 @@ async def create(
 
     If the cluster has no quorum, this backs up the most current reachable node and warns how old
     its state may be."""
-    if history and data_dir is not None:
-        raise CommandError("--history needs a running node; omit it or --data-dir", USAGE)
     with _cleanup_on_sigterm():
         if data_dir is not None:
             from coord.backup.stopped import back_up_directory
 
             info = await back_up_directory(
-                data_dir, destination, key_in(key_file), max_stale_ms, skip_missing=skip_missing
+                data_dir,
+                destination,
+                key_in(key_file),
+                max_stale_ms,
+                skip_missing=skip_missing,
+                history=history,
             )
         else:
             async with cli.client() as client:

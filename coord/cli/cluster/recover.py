@@ -70,6 +70,11 @@ def recover(
     _report(out, facts, done)
     if done is not None:
         warn_about_owner(target.data_dir)
+        if done.history_error:
+            note(
+                f"warning: the cluster starts with an empty run history ({done.history_error}); "
+                f"the old one is in {done.previous_files}"
+            )
 
 
 def _assess(node: StoppedNode, settings: ServerConfig) -> dict[str, Any]:

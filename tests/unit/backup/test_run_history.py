@@ -89,3 +89,24 @@ async def test_a_schedule_saves_the_state_if_the_history_is_unreadable(
             await node.step(2)
             assert not (await client.cluster.status()).backup.error
     assert [runs_in(path) for path in sorted(tmp_path.iterdir())] == [None, 1]
+
+
+async def test_backups_of_the_state_alone_never_displace_the_last_history(
+    tmp_path, monkeypatch
+) -> None:
+    async def read(_: object) -> None:
+        raise OSError("input/output error")
+
+    async with local_node() as local, Client(f"127.0.0.1:{local.server.port}") as client:
+        node = Scheduled(local, tmp_path)
+        async with node.client:
+            for slot in 1, 2:
+                await finish(client)
+                await node.step(slot)
+            with monkeypatch.context() as patch:
+                patch.setattr(local.server.history, "_read", read)
+                for slot in range(3, 7):
+                    await node.step(slot)
+            assert [runs_in(path) for path in sorted(tmp_path.iterdir())] == [2, None, None]
+            await node.step(7)
+    assert [runs_in(path) for path in sorted(tmp_path.iterdir())] == [None, 2]
