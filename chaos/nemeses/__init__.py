@@ -19,6 +19,7 @@ from chaos.nemeses.processes import (
     Restart,
     RollingRestart,
 )
+from chaos.nemeses.replay import LongReplay
 from chaos.nemeses.snapshots import Snapshots
 from chaos.nemeses.stores import FullStore, StalledStore
 from chaos.nemeses.values import ValueCrash, ValueDamage
@@ -47,6 +48,7 @@ NEMESES: dict[str, type[Nemesis]] = {
         FullDisk,
         StalledStore,
         FullStore,
+        LongReplay,
         FailingSyncs,
         PowerCut,
         TornWrite,

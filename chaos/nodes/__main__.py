@@ -12,6 +12,7 @@ from chaos.nodes.clocks import BentClock, BentEventLoop
 from chaos.nodes.control import MachineFaults, add_note, read_faults, write_seen
 from chaos.nodes.disk import FaultyDisk
 from chaos.nodes.history import faulty_history
+from chaos.nodes.replay import prolonged_replay
 from chaos.nodes.values import FaultyStore
 from coord.node.config import load_config
 from coord.node.node import Hardware
@@ -40,6 +41,9 @@ class SteeredMachine:
     def make_loop(self) -> BentEventLoop:
         self._loop = BentEventLoop(self.monotonic)
         return self._loop
+
+    def is_replaying(self) -> bool:
+        return self._faults.replaying
 
     def _look_on(self) -> None:
         while True:
@@ -71,7 +75,7 @@ def main(folder: Path) -> int:
         lambda: now_ns() / 1e9,
         partial(FaultyStore, steered.disk),
     )
-    with faulty_history(steered.disk):
+    with faulty_history(steered.disk), prolonged_replay(steered.is_replaying):
         return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)
 
 

@@ -32,6 +32,7 @@ class MachineFaults:
     disk_full: bool = False
     stalled_store: str = ""  # "log", "values", "snapshots" or "history"
     full_store: str = ""
+    replaying: bool = False  # the node stores entries, but applies none
     power_cut_permille: int | None = None
     dies_in_store: str = ""  # during the next "write" or "delete" of values
     monotonic_ahead_ms: int = 0
