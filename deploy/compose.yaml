@@ -8,6 +8,14 @@ x-container: &container
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  # By default, Docker keeps all logs, on the same disk as the nodes' data.
+  logging:
+    driver: json-file
+    options: {max-size: 20m, max-file: "5"}
+
+# Docker passes its proxy settings to every container, but a proxy cannot reach the nodes.
+x-direct: &direct
+  no_grpc_proxy: n1,n2,n3,${no_proxy:-localhost}
 
 x-node: &node
   <<: *container
@@ -46,6 +54,7 @@ x-node: &node
 x-admin: &admin
   <<: *container
   environment:
+    <<: *direct
     COORD_CREDENTIALS: /etc/coord/cluster/admin.credentials
 
 # Copies the volume `config` to each node's own volume, without the CA key, credentials and other
@@ -152,6 +161,7 @@ services:
       agentnode run ${AGENT_MODULE:-tasks.py} --slots ${WORKER_SLOTS:-8}
       --metrics-listen 0.0.0.0:7800
     environment:
+      <<: *direct
       COORD_CREDENTIALS: /etc/coord-worker/credentials
     volumes: ["${AGENT_DIR:-../examples/hello}:/app:ro", "worker:/etc/coord-worker:ro"]
 
@@ -171,6 +181,7 @@ services:
       web-ca: {condition: service_completed_successfully}
     command: coord web --listen 0.0.0.0:7700 --ca /etc/coord-web/ca.crt --allow-host web
     environment:
+      <<: *direct
       COORD_ENDPOINTS: n1:7400,n2:7400,n3:7400
     ports: ["127.0.0.1:7700:7700"]
     volumes: ["web:/etc/coord-web:ro"]

@@ -127,6 +127,7 @@ groups:
             coord_disk_free_bytes
             and predict_linear(coord_disk_free_bytes[6h], 86400) < 0
             and coord_disk_free_bytes offset 1h
+            and coord_disk_free_bytes < 0.9 * max_over_time(coord_disk_free_bytes[6h])
           )
         for: 10m
         labels: {severity: warning}

@@ -392,3 +392,24 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 100m
         exp_samples: []
+
+  - name: A new node's first gigabytes and a short burst do not fire CoordDiskFilling
+    interval: 1m
+    input_series:
+      - {series: 'coord_disk_free_bytes{job="c", instance="n1"}', values: 20000000000-25000000x60 18500000000x60}
+      - {series: 'coord_disk_free_bytes{job="c", instance="n2"}', values: 5000000000x50 4700000000x70}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 80m
+        exp_samples: []
+
+  - name: Cancelled streams and a rolling restart fire nothing
+    interval: 1m
+    input_series:
+      - {series: 'coord_requests_total{job="c", instance="n1", code="CANCELLED"}', values: 0+100x20}
+      - {series: 'coord_requests_total{job="c", instance="n1", code="UNAVAILABLE"}', values: 0+100x3 300x16}
+      - {series: 'coord_leader_changes_total{job="c", instance="n1"}', values: 7 8 1 2x17}
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[20m])
+        eval_time: 20m
+        exp_samples: []

@@ -35,6 +35,7 @@ from tests.support.doctor import findings_of, has
 from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
 from tests.support.pages import Page, Shell
 from tests.support.ports import free_ports
+from tests.support.waiting import eventually
 
 PAGE = Page("operations/kubernetes.md")
 REQUIRED = ("--set", "image.repository=coord", "--set-string", f"adminTokenHash={'a' * 64}")
@@ -105,6 +106,8 @@ def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
         ("adminTokenHash=", "adminTokenHash is required"),
         ("backup.destination=/backups", "backup.destination must be"),
         ("tls.mode=cert-manager", "tls.issuerRef.name is required"),
+        ("resources.limit.memory=1Gi", "limit"),
+        ("image.pullPolicy=always", "pullPolicy"),
         ("replica=5", "replica"),
         ("config.log_levl=debug", "log_levl"),
         ("config.log_level=verbose", "log_level"),
@@ -154,6 +157,60 @@ def test_network_policies_admit_only_named_sources(tmp_path: Path) -> None:
     assert all(one["from"] for some in rules.values() for one in some)
     nodes = only(found, "StatefulSet")["spec"]["selector"]
     assert rules["coord-node"][0]["from"] == [{"podSelector": nodes}]
+
+
+def test_the_default_policy_closes_the_peer_port_and_reopens_nothing(tmp_path: Path) -> None:
+    policy = only(render(*REQUIRED), "NetworkPolicy")
+    peers, anyone = policy["spec"]["ingress"]
+    assert peers["from"] == [{"podSelector": policy["spec"]["podSelector"]}]
+    ranges = [range(one["port"], one.get("endPort", one["port"]) + 1) for one in anyone["ports"]]
+    assert set(range(1, 65_536)).difference(*ranges) == {7500}
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    file = chart / "templates/networkpolicy.yaml"
+    file.write_text(re.sub(r"lookup [^)]*", '.Files.Get "live.json" | fromJson', file.read_text()))
+    for live in policy, {"metadata": {"name": "deny-all"}}:
+        (chart / "live.json").write_text(json.dumps({"items": [live]}))
+        assert ("NetworkPolicy" in helm("template", "coord", chart, *REQUIRED)) == (live is policy)
+
+
+def test_numbers_ipv6_and_the_condition_of_a_parent_chart(tmp_path: Path) -> None:
+    (values := tmp_path / "values.yaml").write_text(
+        "{image: {tag: 20261228}, podAnnotations: {port: 7600}, ipv6: true, enabled: true}"
+    )
+    found = render(*REQUIRED, *WORKER, "--set=web.enabled=true", f"--values={values}", "-n", "12")
+    pod = only(found, "StatefulSet")["spec"]["template"]
+    assert {one["metadata"]["namespace"] for one in found} == {"12"}
+    assert pod["spec"]["containers"][0]["image"] == "coord:20261228"
+    assert pod["metadata"]["annotations"]["port"] == "7600"
+    assert sorted(re.findall(r"\[::\]:7(\d)00", json.dumps(found))) == list("45678")
+
+
+@pytest.mark.parametrize("name", ["a" * 53, "coord.prod"])
+def test_a_release_name_that_pods_cannot_have_is_refused(name: str) -> None:
+    with pytest.raises(AssertionError, match="at most 52 characters and no dots"):
+        helm("template", name, CHART, *REQUIRED)
+
+
+async def test_a_node_sees_only_its_own_key_and_its_renewal(tmp_path: Path) -> None:
+    cluster = Kubernetes(tmp_path)
+    cluster.manifests = render(*REQUIRED)
+    for one in NODES:
+        cluster.secrets[f"{one}-tls"] = {"ca.crt": b"", "node.crt": b"", "node.key": one.encode()}
+    pod = only(cluster.manifests, "StatefulSet")["spec"]["template"]["spec"]
+    node, sidecar = (cluster.container("coord-1", pod, one) for one in pod["containers"])
+
+    def keys() -> list[bytes]:
+        mounts = [one for one in node.replacements.values() if isinstance(one, Path)]
+        return [key.read_bytes() for mount in mounts for key in mount.rglob("*.key")]
+
+    sidecar.start([one.replace("sleep 10", "sleep 0.05") for one in pod["containers"][1]["args"]])
+    try:
+        await eventually(lambda: keys() == [b"coord-1"])
+        (tmp_path / "new").write_bytes(b"renewed")
+        (tmp_path / "new").replace(tmp_path / "coord-1-secrets/coord-1/tls.key")
+        await eventually(lambda: keys() == [b"renewed"])
+    finally:
+        assert await stop_all([sidecar]) == [0]
 
 
 @pytest.fixture
@@ -362,7 +419,7 @@ def test_an_api_server_accepts_the_manifests(api_server: ApiServer, tmp_path: Pa
 
     def dry_run(one: Manifest) -> tuple[int, str]:
         group = "api/v1" if one["apiVersion"] == "v1" else f"apis/{one['apiVersion']}"
-        path = f"/{group}/namespaces/strict/{one['kind'].lower()}s"
+        path = f"/{group}/namespaces/strict/{one['kind'].lower()}s".replace("policys", "policies")
         return api_server.call(f"{path}?dryRun=All&fieldValidation=Strict", one)
 
     base = (*REQUIRED, *WORKER, "--set", "web.enabled=true", "--namespace", "strict")

@@ -15,6 +15,7 @@ import pytest
 
 from coord.backup.destination import SUFFIX
 from coord.localcluster.ports import port_is_free
+from coord.security.proxies import proxy_for
 from tests.support.containers import DEPLOY, Container, output_of, run_script, stop_all, tool
 from tests.support.pages import Page, Shell
 from tests.support.ports import free_port
@@ -188,3 +189,12 @@ async def test_the_guide_restores_a_scheduled_backup(compose: Compose, tmp_path:
 
 def backups_in(folder: Path) -> list[str]:
     return sorted(one.name for one in (folder / "backups").glob(f"[!.]*{SUFFIX}"))
+
+
+def test_logs_are_bounded_and_clients_bypass_the_proxy_of_docker(tmp_path: Path) -> None:
+    services, proxy = rendered(tmp_path), {"https_proxy": "http://127.0.0.1:1"}
+    assert all(one["logging"]["options"]["max-size"] for one in services.values())
+    assert proxy_for("n1:7400", proxy)
+    for name in "worker", "worker-credentials", "web", "cli":
+        variables = proxy | services[name]["environment"]
+        assert not any(proxy_for(f"{node}:7400", variables) for node in NODES)

@@ -67,8 +67,10 @@ class Container:
         await until_probe(port, path, check=check)
 
     async def run(self, command: Sequence[str]) -> str:
-        words = [self.local(word) for word in command]
-        return await asyncio.to_thread(output_of, *words, **self._options())
+        return await asyncio.to_thread(self.run_blocking, command)
+
+    def run_blocking(self, command: Sequence[str]) -> str:
+        return output_of(*[self.local(word) for word in command], **self._options())
 
     def _options(self) -> dict[str, Any]:
         variables = {name: self.local(value) for name, value in self.variables.items()}

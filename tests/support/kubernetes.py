@@ -80,7 +80,7 @@ class Kubernetes:
                     self.pods[name] = self._start(name, one["spec"]["template"]["spec"])
 
     async def _until_ready(self) -> None:
-        (spec,) = only(self.manifests, "StatefulSet")["spec"]["template"]["spec"]["containers"]
+        spec, *_ = only(self.manifests, "StatefulSet")["spec"]["template"]["spec"]["containers"]
         numbers = {one["name"]: one["containerPort"] for one in spec["ports"]}
         for request in [spec[one]["httpGet"] for one in spec if one.endswith("Probe")]:
             for node in NODES:
@@ -88,7 +88,16 @@ class Kubernetes:
                 await self.pods[node].until_probe(port, request["path"])
 
     def _start(self, name: str, pod: Manifest) -> Container:
-        (spec,) = pod["containers"]
+        """Sidecars do not run, unless a test starts them."""
+        for spec in pod.get("initContainers", ()):
+            self.container(name, pod, spec).run_blocking(spec["args"])
+        spec = pod["containers"][0]
+        container = self.container(name, pod, spec)
+        container.start(spec["args"])
+        return container
+
+    def container(self, name: str, pod: Manifest, spec: Manifest) -> Container:
+        """Return a container of a pod, with the current content in its volumes."""
         volumes = {one["name"]: one for one in pod["volumes"]}
         local: dict[str, str | Path] = {}
         for node, ports in self.ports.items():
@@ -102,7 +111,7 @@ class Kubernetes:
             shared = volume.get("persistentVolumeClaim", {}).get("claimName")
             path = local[mount["mountPath"]] = self.folder / (shared or f"{name}-{mount['name']}")
             mounts.append((path, volume))
-        del local["/tmp"]  # the other directories may be in there
+        local.pop("/tmp", None)  # the other directories may be in there
         variables: dict[str, str] = {}
         for one in spec["env"]:
             value = one["value"] if "value" in one else _field(one, name)
@@ -112,7 +121,6 @@ class Kubernetes:
         container = Container(self.folder / f"{name}.log", local, variables, str(self.folder))
         for path, volume in mounts:
             self._mount(path, volume, container)
-        container.start(spec["args"])
         return container
 
     def _mount(self, path: Path, volume: Manifest, container: Container) -> None:

@@ -13,6 +13,8 @@ replicas: 3
 # Must match `coord init --cluster-id`.
 clusterId: coord
 clusterDomain: cluster.local
+# Listen on IPv6 addresses, for clusters whose pods have them as their primary ones.
+ipv6: false
 
 # Required with TLS: admin_token_hash from any coord.toml that `coord init` wrote.
 adminTokenHash: ""
@@ -61,7 +63,7 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
-# These two apply to all pods.
+# These two apply to all pods. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -121,8 +123,11 @@ podMonitor:
   # The labels by which your Prometheus selects PodMonitors.
   labels: {}
 
-# Admits only this release's pods and the sources below, each a `from` list of a NetworkPolicy.
 networkPolicy:
+  # Without `enabled`: admits only nodes to the peer port, and everyone to their other ports.
+  # Turn it off if you restrict the nodes with policies of your own.
+  protectPeers: true
+  # Admits only this release's pods and the sources below, each a `from` list of a NetworkPolicy.
   enabled: false
   # To the nodes' client port.
   clients: []

@@ -5,6 +5,17 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
+{{/* Helm reads a numeric tag as a float, and would print 20261228 as 2.0261228e+07. */}}
+{{- define "coord.image" -}}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion }}
+{{- required "image.repository is required; build the image from deploy/Containerfile" .Values.image.repository }}:
+{{- kindIs "float64" $tag | ternary (int64 $tag) $tag }}
+{{- end }}
+
+{{- define "coord.anyHost" -}}
+{{ if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}
+{{- end }}
+
 {{/* The DNS name of the headless service. Each node is a subdomain of it. */}}
 {{- define "coord.domain" -}}
 {{ .Release.Name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
@@ -32,9 +43,9 @@ app.kubernetes.io/component: {{ last . }}
   "cluster_id" .Values.clusterId
   "members" $members
   "data_dir" "/var/lib/coord/data"
-  "listen" "0.0.0.0:7400"
-  "peer_listen" "0.0.0.0:7500"
-  "http_listen" "0.0.0.0:7600"
+  "listen" (printf "%s:7400" (include "coord.anyHost" .))
+  "peer_listen" (printf "%s:7500" (include "coord.anyHost" .))
+  "http_listen" (printf "%s:7600" (include "coord.anyHost" .))
   "log_format" "json" }}
 {{- if eq .Values.tls.mode "none" }}
 {{- $_ := set $settings "insecure" true }}
@@ -73,4 +84,43 @@ app.kubernetes.io/component: {{ last . }}
 {{/* Each configuration has its own ConfigMap, so only updated pods see a change. */}}
 {{- define "coord.configName" -}}
 {{ .Release.Name }}-{{ include "coord.config" . | sha256sum | trunc 10 }}
+{{- end }}
+
+{{/* A container that copies the pod's own TLS files. Takes a list: the root context, and "once" or "watch".
+A subPath mount would select them too, but would never see a renewed certificate. */}}
+{{- define "coord.tlsCopier" -}}
+{{- $root := first . -}}
+name: tls-{{ last . }}
+image: {{ include "coord.image" $root | quote }}
+imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+args:
+  - sh
+  - -ec
+  - |
+    trap 'kill $! || true; exit 0' TERM
+    mkdir -p "/etc/coord/tls/$NODE"
+    cd "/etc/coord/tls/$NODE"
+    while true; do
+      for file in ca.crt tls.key tls.crt; do
+        source="/etc/coord/secrets/$NODE/$file"
+        cmp -s "$source" $file || install -m 400 "$source" $file.new
+      done
+      for file in ca.crt tls.key tls.crt; do
+        [ ! -e $file.new ] || mv -f $file.new $file
+      done
+      [ "$0" = watch ] || exit 0
+      sleep 10 & wait $!
+    done
+  - {{ last . }}
+env:
+  - name: NODE
+    valueFrom:
+      fieldRef: {fieldPath: metadata.name}
+resources:
+  requests: {cpu: 50m, memory: 32Mi}
+  limits: {cpu: 50m, memory: 32Mi}
+securityContext: {{- toYaml $root.Values.securityContext | nindent 2 }}
+volumeMounts:
+  - {name: secrets, mountPath: /etc/coord/secrets, readOnly: true}
+  - {name: tls, mountPath: /etc/coord/tls}
 {{- end }}

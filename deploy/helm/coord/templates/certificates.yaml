@@ -6,7 +6,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ . }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list $ "node") | nindent 4 }}
 spec:
   secretName: {{ . }}-tls

@@ -6,7 +6,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $.Release.Name }}-{{ $component }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "coord.selector" (list $ $component) | nindent 4 }}
     {{- with $.Values.podMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}

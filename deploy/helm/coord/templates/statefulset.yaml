@@ -1,10 +1,14 @@
 {{- $tls := ne .Values.tls.mode "none" }}
 {{- $prefix := ternary "tls" "node" (eq .Values.tls.mode "cert-manager") }}
+{{- /* Kubernetes would accept a longer name, but then fail to create the pods. */}}
+{{- if or (gt (len .Release.Name) 52) (contains "." .Release.Name) }}
+{{- fail "the release name must have at most 52 characters and no dots, because it names the pods" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list . "node") | nindent 4 }}
 spec:
   serviceName: {{ .Release.Name }}
@@ -19,7 +23,9 @@ spec:
       labels: {{- include "coord.selector" (list . "node") | nindent 8 }}
       annotations:
         checksum/config: {{ include "coord.config" . | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- range $name, $value := merge (dict) (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "coord") }}
+        {{ quote $name }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+        {{- end }}
     spec:
       automountServiceAccountToken: false
       # Service links would add COORD_* variables, which nodes read as settings.
@@ -46,9 +52,13 @@ spec:
                   matchLabels: {{- include "coord.selector" (list $ "node") | nindent 20 }}
             {{- end }}
         {{- end }}
+      {{- if $tls }}
+      initContainers:
+        - {{ include "coord.tlsCopier" (list . "once") | indent 10 | trim }}
+      {{- end }}
       containers:
         - name: coord
-          image: "{{ required "image.repository is required; build the image from deploy/Containerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "coord.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- if .Values.maintenance }}
           args: [sleep, infinity]
@@ -96,15 +106,20 @@ spec:
             {{- if .Values.backup.claimName }}
             - {name: backups, mountPath: /var/backups/coord}
             {{- end }}
+        {{- if $tls }}
+        - {{ include "coord.tlsCopier" (list . "watch") | indent 10 | trim }}
+        {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ include "coord.configName" . | quote }}}
         - name: tmp
           emptyDir: {}
         {{- if $tls }}
-        # Pods share one template, so each mounts all certificates and uses its own.
-        # A node never tries to renew a certificate that is called tls.crt.
         - name: tls
+          emptyDir: {medium: Memory}
+        # Pods share one template, so this has all nodes' keys. The node's container must not mount it.
+        # A node never tries to renew a certificate that is called tls.crt.
+        - name: secrets
           projected:
             defaultMode: 288 # 0440
             sources:

@@ -9,7 +9,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list . "web") | nindent 4 }}
 spec:
   selector: {{- include "coord.selector" (list . "web") | nindent 4 }}
@@ -20,7 +20,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list . "web") | nindent 4 }}
 spec:
   replicas: {{ $web.replicas }}
@@ -38,12 +38,12 @@ spec:
       tolerations: {{- toYaml $web.tolerations | nindent 8 }}
       containers:
         - name: web
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "coord.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - coord
             - web
-            - --listen=0.0.0.0:7700
+            - --listen={{ include "coord.anyHost" . }}:7700
             - --log-format=json
             - {{ ternary "--ca=/etc/coord-web/ca.crt" "--insecure" $tls }}
             {{- if $web.tlsSecret }}

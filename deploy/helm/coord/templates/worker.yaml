@@ -5,7 +5,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ .Release.Name }}-worker
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list . "worker") | nindent 4 }}
 spec:
   {{- if not (kindIs "invalid" $worker.replicas) }}
@@ -37,7 +37,7 @@ spec:
             - --slots={{ int $worker.slots }}
             - --drain-timeout-ms={{ mul $worker.drainSeconds 1000 }}
             - --log-format=json
-            - --metrics-listen=0.0.0.0:7800
+            - --metrics-listen={{ include "coord.anyHost" . }}:7800
             {{- range $worker.args }}
             - {{ . | quote }}
             {{- end }}
