@@ -236,8 +236,9 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "chaos.handlers": ("agentnode", "coord.client"),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
+    "chaos.nodes.replay": ("coord.replication",),
     "chaos.nodes": (
-        "coord.replication",
+        "chaos.nodes.replay",
         "coord.history",
         "coord.values",
         "coord.wal",

@@ -30,7 +30,7 @@ def recovered(nodes: DiskNodes) -> Recovered:
 
 @pytest.mark.parametrize("way", ["recover", "backup"])
 async def test_files_that_lag_get_the_runs_and_erasures_of_the_log(
-    tmp_path: Path, way: str
+    tmp_path: Path, way: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with DiskNodes(tmp_path, snapshot_bytes=65_536) as nodes:
         await nodes.serving()
@@ -41,10 +41,14 @@ async def test_files_that_lag_get_the_runs_and_erasures_of_the_log(
             await eventually(lambda: not server.backend.state.tasks)
             await client.kv.put("large", os.urandom(70_000))
             await eventually(lambda: server.replicator.status().snapshot_index)
+            # A further snapshot would bring the files up to date.
+            snapshots = server.replicator._driver.replica.snapshots
+            monkeypatch.setattr(snapshots, "take_if_due", lambda: None)
             await server.history.read(lambda _: shutil.copytree(history, tmp_path / "lagging"))
             kept.append(await finish(client, payload=b"in the state too" * 100))
             await client.history.erase(erased)
         await nodes.stop()
+        assert len(list((nodes.data() / "snapshots").iterdir())) == 1
         shutil.rmtree(history)
         shutil.move(tmp_path / "lagging", history)
         before = files_in(nodes.data())
@@ -59,7 +63,7 @@ async def test_files_that_lag_get_the_runs_and_erasures_of_the_log(
         await nodes.serving()
         async with nodes.client() as client:
             assert await ids(client) == kept
-            assert (await client.history.get(kept[0])).task.payload == PURGED
+            assert (await client.history.get(kept[0])).input == PURGED
             assert not (await client.history.status()).gaps
 
 

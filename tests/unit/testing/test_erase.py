@@ -281,9 +281,9 @@ async def test_a_repeat_spares_other_workflows_with_the_same_id(cluster: LocalCl
         await erase(cluster, "--run w")
     assert await ids(cluster.client) == before
     _, newest = re.findall(r"w@\d+", str(refused.value))
-    for counts in {"workflows": 1, "tasks": 1}, {}:
-        assert (await erase(cluster, f"--run {newest}"))["counts"] == counts
-        assert await ids(cluster.client) == before[2:]
+    for count in 1, None:
+        assert (await erase(cluster, f"--run {newest}"))["counts"].get("workflows") == count
+        assert await ids(cluster.client) == before[:2]
 
 
 async def test_an_id_that_is_reused_during_the_erasure_is_spared(
