@@ -6,7 +6,7 @@ import importlib
 import runpy
 import sys
 
-from coord.client import CoordError, WorkflowFailedError
+from agentnode import CoordError, WorkflowFailedError
 from coord.localcluster import LocalClusterError
 
 NAMES = (

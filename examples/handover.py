@@ -10,8 +10,7 @@ import asyncio
 
 from pydantic import BaseModel
 
-from agentnode import Agent, Context, WaitTimeoutError, minutes
-from coord.client import Client
+from agentnode import Agent, Client, Context, WaitTimeoutError, minutes
 from examples.playground import playground
 
 agent = Agent(queue="handover")

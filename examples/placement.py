@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agentnode import Agent, Node, minutes
-from coord.client import Client, NodeState
+from agentnode import Agent, Client, Node, NodeState, minutes
 from examples.playground import Playground, playground
 
 agent = Agent(queue="placement")

@@ -8,8 +8,17 @@ from __future__ import annotations
 
 import asyncio
 
-from agentnode import Agent, Context, Node, WorkflowBudget, micro, minutes
-from coord.client import Client, LimitBudget, WorkflowFailedError
+from agentnode import (
+    Agent,
+    Client,
+    Context,
+    LimitBudget,
+    Node,
+    WorkflowBudget,
+    WorkflowFailedError,
+    micro,
+    minutes,
+)
 from examples.playground import playground
 
 BUDGET = "investigate/budget"  # the workflow's name followed by "/budget"

@@ -16,8 +16,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
 
-from agentnode import Agent, Context, Node, Result, Results, hours
-from coord.client import Client
+from agentnode import Agent, Client, Context, Node, Result, Results, hours
 from examples.playground import playground
 
 SHARDS = 10

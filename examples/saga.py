@@ -11,8 +11,7 @@ from contextlib import suppress
 
 from pydantic import BaseModel
 
-from agentnode import Agent, Node, PermanentError, WorkflowEnd, minutes
-from coord.client import WorkflowFailedError
+from agentnode import Agent, Node, PermanentError, WorkflowEnd, WorkflowFailedError, minutes
 from examples.playground import playground
 
 agent = Agent(queue="saga")

@@ -9,8 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from agentnode import Agent, Node, PermanentError
-from coord.client import WorkflowFailedError
+from agentnode import Agent, Node, PermanentError, WorkflowFailedError
 from examples.playground import playground
 
 SOLD_OUT = {("room", "Venice")}

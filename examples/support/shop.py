@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from coord.client import Client
+from agentnode import Client
 
 REFUNDS = "support/refunds/"
 BANK_STALLED = "support/bank-stalled"  # while this key exists, the bank pays but does not respond

@@ -27,7 +27,7 @@ from starlette.responses import (
 )
 from starlette.routing import Mount, Route
 
-from coord.client import (
+from agentnode import (
     Client,
     CoordError,
     FailedPreconditionError,

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from agentnode import TaskState
 from chaos.testing import TestCluster
-from coord.client import TaskState
 from coord.client.sync import Client
 
 HERE = Path(__file__).parent
