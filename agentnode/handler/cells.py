@@ -17,9 +17,14 @@ def current_cell() -> object | None:
         frame = frame.f_back
     if frame is None or frame.f_globals.get("__name__") != "__main__":
         return None
-    shell = getattr(sys.modules.get("IPython"), "get_ipython", lambda: None)()
+    shell = ipython_shell()
     # IPython compiles each statement of a cell separately.
     return frame.f_code if shell is None else _runs_of(shell).current
+
+
+def ipython_shell() -> Any:
+    """Return the running IPython shell or Jupyter kernel, or None."""
+    return getattr(sys.modules.get("IPython"), "get_ipython", lambda: None)()
 
 
 class _Runs:

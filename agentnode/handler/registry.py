@@ -7,7 +7,7 @@ payloads are decoded and results encoded.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Literal, Protocol, TypeVar
@@ -17,6 +17,7 @@ from agentnode.base.durations import Duration, to_ms
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_bytes
 from agentnode.errors import LoadError, PayloadMismatchError
+from agentnode.handler.cells import Declarations
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.replay.marks import source_mark
@@ -28,6 +29,9 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 Arguments = tuple[Sequence[object], Mapping[str, object]]
 PutSchedule = Callable[[Client], Awaitable[str]]
 """A function that stores one schedule, and returns the outcome of `client.schedules.put`."""
+
+declaration_listeners: list[Callable[[Registry], None]] = []
+"""Called after each declaration in any registry, in the thread that has made it."""
 
 
 class CallForm(Protocol):
@@ -200,7 +204,10 @@ class Registry:
         self.version = version or ""
         self.schedules: dict[str, PutSchedule] = {}  # by name; see `Agent.schedule`
         self._middleware: tuple[Callable[..., Any], ...] = ()  # see `Agent`
-        self._workflows: set[str] = set()  # the names of the agent's workflow functions
+        # The agent's workflows by name, each with a function that discards its cached graph.
+        self._workflows: dict[str, Callable[[], None]] = {}
+        self._declarations = Declarations()
+        self._revision = 0  # counts declarations
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
         self.mailboxes: dict[str, MailboxHandler] = {}
@@ -247,21 +254,54 @@ class Registry:
         return register
 
     def add(self, handler: Handler) -> None:
-        """Register a handler. Raises ValueError if its name or an alias is already registered."""
+        """Register a handler. Raises ValueError if its name or an alias is already registered,
+        except that a notebook cell replaces a handler from an earlier cell."""
         names = (handler.name, *handler.aliases)
         for name in names:
             other = self._by_type.get(name)
             if other is not None and other.name == handler.name:
-                raise ValueError(f"two handlers are named {name!r}")
-            if other is not None:
+                if self._declarations.is_taken("task", other.name):
+                    raise ValueError(f"two handlers are named {name!r}")
+            elif other is not None:
                 raise ValueError(
                     f"{other.name!r} and {handler.name!r} both handle tasks of type {name!r}:"
                     " remove the alias"
                 )
         if self._parks:
             handler = replace(handler, source=source_mark(handler.function, self.version))
-        self._handlers[handler.name] = handler
+        if handler.name in self._handlers:
+            self._withdraw("task", handler.name)
+            self._by_type = {n: one for n, one in self._by_type.items() if one.name != handler.name}
+        # A running worker may be iterating over the handlers.
+        self._handlers = {**self._handlers, handler.name: handler}
         self._by_type |= dict.fromkeys(names, handler)
+        self._declared("task", handler.name, handler.name)
+
+    def _add_workflow(self, name: str, discard_graph: Callable[[], None]) -> None:
+        if name in self._workflows and not self._declarations.is_taken("workflow", name):
+            self._withdraw("workflow", name)
+            self._declared("workflow", name, name)
+        else:  # workers need not know of a new workflow
+            self._declarations.add("workflow", name, name)
+        self._workflows[name] = discard_graph
+
+    def _declared(self, kind: str, name: Hashable, function: str) -> None:
+        self._declarations.add(kind, name, function)
+        self._revision += 1
+        for listener in tuple(declaration_listeners):
+            listener(self)
+
+    def _withdraw(self, kind: str, name: str) -> None:
+        """Remove what depends on a task or workflow that is being replaced."""
+        tables: dict[str, dict[Any, Any]] = {
+            "schedule": self.schedules,
+            "mailbox": self.mailboxes,
+            "subscriber": self.subscribers,
+        }
+        for table, key in self._declarations.pop_decorators(kind, name):
+            tables.get(table, {}).pop(key, None)
+        for discard_graph in self._workflows.values():
+            discard_graph()
 
     def find(self, task_type: str, queue: str) -> Handler | None:
         """Return the handler for a task type. A task without a type uses the handler named after

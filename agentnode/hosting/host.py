@@ -8,7 +8,7 @@ import socket
 import sys
 import traceback
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Final, NamedTuple
 
 from agentnode.config import WorkerConfig
@@ -16,9 +16,11 @@ from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
 from agentnode.hosting.racing import unless_failed
+from agentnode.hosting.redeploying import redeploying
 from agentnode.hosting.runs import Run, run_of
-from agentnode.hosting.worker import working
+from agentnode.hosting.worker import Started, working
 from agentnode.sdk.connections import Connections, start_test_worker
+from agentnode.worker.pause_guard import PauseGuard
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
 from coord.terminal.applications import is_importing_application
@@ -80,7 +82,7 @@ class Host:
         self, options: Mapping[str, Any], *, is_server: bool
     ) -> AsyncIterator[_Serving]:
         registry, connections = self._registry, self._connections
-        config, connected = self._config(options), connections.connected()
+        config, connected = self._config(registry, options), connections.connected()
         for handler in registry:
             handler.check()
         if is_test_cluster(connected):
@@ -94,21 +96,26 @@ class Host:
         if not is_posix():
             raise RuntimeError(needs_posix("a worker"))
         async with chosen_cluster(connected) as cluster:
+
+            def start(latest: Registry) -> AbstractAsyncContextManager[Started]:
+                return working(latest, self._config(latest, options), cluster, is_server=is_server)
+
             endpoints, origin = cluster.target
             with serving(cluster.target):
                 async with (
                     Client(endpoints, credentials=origin, namespace=origin.namespace) as client,
                     connections.served(client),
-                    working(registry, config, cluster, is_server=is_server) as worker,
+                    redeploying(registry, start) as worker,
                 ):
-                    yield _Serving(client, worker)
+                    with PauseGuard(client):
+                        yield _Serving(client, worker)
 
-    def _config(self, options: Mapping[str, Any]) -> WorkerConfig:
+    def _config(self, registry: Registry, options: Mapping[str, Any]) -> WorkerConfig:
         given = {name: value for name, value in options.items() if value is not None}
-        queues = given.pop("queues", ()) or self._registry.queues or [self._queue]
+        queues = given.pop("queues", ()) or registry.queues or [self._queue]
         if isinstance(queues, str):
             raise TypeError(f"queues must be a list of names, such as [{queues!r}]")
-        kinds = {one.is_async or one.process for one in self._registry}
+        kinds = {one.is_async or one.process for one in registry}
         given.setdefault("slots", _THREAD_SLOTS if kinds == {False} else _COROUTINE_SLOTS)
         name = f"{socket.gethostname()}:{os.getpid()}"
         return WorkerConfig(tuple(dict.fromkeys(queues)), name=name, **(_TIMEOUTS | given))

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 
@@ -14,26 +14,36 @@ from agentnode.base import identity
 from agentnode.base.ports import is_worth_repeating
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
+from agentnode.handler.cells import ipython_shell
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import Cluster
 from agentnode.hosting.predecessors import PROCESS_LABEL, own_process, take_over
 from agentnode.hosting.quiet import logging_quietly
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runner import HostedRunner
+from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.worker import Worker
 from coord.client import Client, CoordError
 
-# The embedded store notices by itself when a process dies, so it can tolerate a blocked one.
+# The embedded store notices by itself when a process dies, so it can tolerate a blocked script or
+# notebook. A hung server must still lose its tasks to the other processes soon.
 _EMBEDDED_TTL_MS: Final = 300_000
+
+
+class Started(NamedTuple):
+    """A worker, and the asyncio task that runs it."""
+
+    worker: Worker
+    running: asyncio.Task[None]
 
 
 @asynccontextmanager
 async def working(
     registry: Registry, config: WorkerConfig, cluster: Cluster, *, is_server: bool
-) -> AsyncIterator[asyncio.Task[None]]:
-    """Start a worker, and yield its asyncio task once it is ready. At the end of the block, running
+) -> AsyncIterator[Started]:
+    """Start a worker, and yield it once it is ready. At the end of the block, running
     handlers get time to finish, unless the block was interrupted."""
-    if cluster.is_embedded:
+    if cluster.is_embedded and (not is_server or ipython_shell()):
         config = replace(config, lease_ttl_ms=_EMBEDDED_TTL_MS)
     client = Client(
         cluster.target.endpoints,
@@ -52,12 +62,12 @@ async def working(
             if not cluster.is_embedded:
                 await take_over(client, config.queues, count_loss=is_server)
             worker = Worker(client, runner, config)
-            running = asyncio.create_task(_run(worker, cluster))
+            running = asyncio.create_task(_run(client, worker, cluster))
             try:
                 await unless_failed(worker._ready(), running)
                 if is_server:
                     running.add_done_callback(_report_failure)
-                yield running
+                yield Started(worker, running)
             except (asyncio.CancelledError, KeyboardInterrupt):
                 worker.stop()  # the second call skips the drain
                 raise
@@ -66,9 +76,12 @@ async def working(
                 await running
 
 
-async def _run(worker: Worker, cluster: Cluster) -> None:
+async def _run(client: Client, worker: Worker, cluster: Cluster) -> None:
     identity.helper_target.set(cluster.target)
-    await (worker.run() if cluster.lost is None else unless_failed(worker.run(), cluster.lost()))
+    with PauseGuard(client, worker):
+        await (
+            worker.run() if cluster.lost is None else unless_failed(worker.run(), cluster.lost())
+        )
 
 
 def _report_failure(running: asyncio.Task[None]) -> None:

@@ -123,11 +123,14 @@ class RegistryRunner:
         run = _run_coroutine if handler.is_async else _run_in_thread
         outcome = await run(handler, held, services)
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL:
-            return Unhandled(outcome.reason, _fingerprint(self._registry), outcome.changed)
+            code = _fingerprint(self._registry, self._registry._revision)
+            return Unhandled(outcome.reason, code, outcome.changed)
         return outcome
 
 
-_fingerprint = functools.lru_cache(8)(fingerprint_of)
+@functools.lru_cache(8)
+def _fingerprint(registry: Registry, _revision: int) -> str:
+    return fingerprint_of(registry)
 
 
 def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outcome:

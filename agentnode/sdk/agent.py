@@ -10,6 +10,7 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, Concatenate, Literal, Unpack, overload
 
 from agentnode.base.durations import Duration
+from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
 from agentnode.sdk.budgets import WorkflowBudget
@@ -24,7 +25,7 @@ from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.subscriptions import check_subscription, default_name
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
-from coord.client import Client, Credentials
+from coord.client import Client, CoordError, Credentials
 from coord.client.mailboxes.types import check_mailbox
 
 if TYPE_CHECKING:
@@ -85,7 +86,12 @@ class Agent:
         Raises TaskFailedError or WorkflowFailedError if the run fails, FailedPreconditionError if
         it is parked, and ValueError if `id` belongs to a different call.
         """
-        result: R = self._host.run(function, args, kwargs, id)
+        try:
+            result: R = self._host.run(function, args, kwargs, id)
+        except (CoordError, ClusterUnreachableError, WorkerRefusedError) as error:
+            # The message has the handler's frames, which those of the event loop would bury.
+            error.__traceback__, error.__suppress_context__ = None, True
+            raise
         return result
 
     def serve(
@@ -230,10 +236,11 @@ class Agent:
         )
 
         def add(function: Callable[..., Any]) -> Any:
-            if mailbox in self.registry.mailboxes:
+            if self.registry._declarations.is_taken("mailbox", mailbox):
                 raise ValueError(f"two agents are declared for mailbox {mailbox!r}")
             declared = task(**with_name_parts(options, function))(function)
             self.registry.mailboxes[mailbox] = declared.as_mailbox_handler(mailbox)
+            self.registry._declared("mailbox", mailbox, declared.name)
             return declared
 
         return Declaration(add)
@@ -283,10 +290,11 @@ class Agent:
         def add(function: Callable[..., Any]) -> Any:
             declared = task(function)
             names = topic, subscription or default_name(declared.name, queue)
-            if names in self.registry.subscribers:
+            if self.registry._declarations.is_taken("subscriber", names):
                 raise ValueError(f"two tasks use subscription {names[1]!r} of topic {topic!r}")
             subscriber = declared.as_subscriber(*names, ordered=ordered, from_end=from_end)
             self.registry.subscribers[names] = subscriber
+            self.registry._declared("subscriber", names, declared.name)
             return declared
 
         return Declaration(add)
@@ -417,7 +425,6 @@ class WorkflowDeclaration:
                 f"a workflow must be defined by a plain function (`def`), not by {function!r}"
             )
         name = self._name or function.__name__
-        self._registry._workflows.add(name)
         return WorkflowFunction(
             function, name, self._connections, self._options, self._budget, self._registry
         )

@@ -65,7 +65,7 @@ class ScheduleDeclaration:
         if not isinstance(function, TaskFunction | WorkflowFunction):
             function = self._as_task(function)
         name, (args, kwargs) = self._name or function.name, self._arguments
-        if name in self._registry.schedules:
+        if self._registry._declarations.is_taken("schedule", name):
             raise ValueError(f"two schedules are named {name!r}: pass name=... to one of them")
         try:
             target = function.as_scheduled(*args, **kwargs)
@@ -87,6 +87,7 @@ class ScheduleDeclaration:
                 return await client.schedules.put(name, self._cron, **target, **self._options)
 
         self._registry.schedules[name] = put
+        self._registry._declared("schedule", name, function.name)
         return function
 
 

@@ -137,12 +137,18 @@ class Worker:
         self._attempts: set[asyncio.Task[None]] = set()
         self._handlers: set[asyncio.Task[Outcome]] = set()
         self._unsettled: dict[tuple[str, int], HeldTask] = {}
+        # The thread of a `PauseGuard` sets these: the time spent at breakpoints, and when it last
+        # renewed the tasks that were assigned during a pause.
+        self._debugged_s = 0.0
+        self._renewed_unread: dict[tuple[str, int], float] = {}
         self._charges = Reporter(client.limits, self._unsettled)
         self._all_settled = asyncio.Event()
         self._all_settled.set()
         self._stuck: dict[tuple[str, int], str] = {}  # tasks whose handlers do not end
         self._restart_timer: asyncio.TimerHandle | None = None
         self._wants_restart = False
+        self._is_retired = False
+        self._jobs: Sequence[asyncio.Task[None]] = ()  # they act on the registry's declarations
         self._is_connected = False
         self._trouble: CoordError | None = None
         self._log = structlog.get_logger("agentnode.worker").bind(worker=config.name)
@@ -156,6 +162,13 @@ class Worker:
         if self._stop.is_set():
             self._stop_now.set()
         self._stop.set()
+
+    def _retire(self) -> None:
+        """Leave new tasks and messages to a successor, and stop when the running tasks end."""
+        self._is_retired = True
+        self._stop.set()
+        for job in self._jobs:
+            job.cancel()
 
     @property
     def running(self) -> int:
@@ -227,12 +240,13 @@ class Worker:
         subscribers = [one for one in subscribers if one.queue in self._config.queues]
         dispatching = asyncio.create_task(self._once_offered(serve_subscribers, subscribers))
         self._declaring = [storing, declaring]
+        self._jobs = describing, storing, declaring, dispatching
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)
         finally:
             self._charges.close()
-            await _end(offering, describing, storing, declaring, dispatching)
+            await _end(offering, *self._jobs)
 
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
         """Wait until the cluster knows what this worker offers, before it claims anything."""
@@ -272,7 +286,8 @@ class Worker:
         try:
             await self._first_contact()
             async for claim in self._work:
-                age_s = clock.now_s() - claim.claimed_at_s
+                renewed_s = self._renewed_unread.get((claim.task_id, claim.fencing_token))
+                age_s = clock.now_s() - (renewed_s or claim.claimed_at_s)
                 since = asyncio.get_running_loop().time() - age_s
                 await self._take(HeldTask(claim, lease_start=since), services)
         except CoordError as error:
@@ -446,10 +461,24 @@ class Worker:
         limits_ms = [self._runner.timeout_ms(held), held.claim.attempt_timeout_ms]
         limit_ms = min((limit for limit in limits_ms if limit), default=0)
         if limit_ms:
-            why = f"after {limit_ms} ms"
-            _cancel_after(limit_ms / 1000, handler, held, CancelReason.TIMEOUT, why)
+            self._time_out(limit_ms / 1000, handler, held, f"after {limit_ms} ms")
         held.on_end_by(lambda: _cancel_in_time(handler, held))
         return handler
+
+    def _time_out(
+        self, left_s: float, handler: asyncio.Task[Outcome], held: HeldTask, why: str
+    ) -> None:
+        """Cancel a handler after this time, not counting the time spent at breakpoints."""
+        before_s = self._debugged_s
+
+        def expire() -> None:
+            if self._debugged_s > before_s:
+                # A pause may still be going on, so wait until the guard has looked again.
+                self._time_out(max(self._debugged_s - before_s, 1.0), handler, held, why)
+            else:
+                held.cancel(CancelReason.TIMEOUT, why)
+
+        _unless_done(left_s, handler, expire)
 
     async def _outcome(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> Outcome:
         """Return how the handler ended: Stopped for one that goes on after its cancellation."""
@@ -483,7 +512,7 @@ class Worker:
         await _first(
             self._all_settled.wait(),
             self._stop_now.wait(),
-            timeout_s=self._config.drain_timeout_ms / 1000,
+            timeout_s=None if self._is_retired else self._config.drain_timeout_ms / 1000,
         )
         for held in list(self._unsettled.values()):
             held.cancel(CancelReason.DRAIN)
@@ -498,18 +527,13 @@ def _cancel_in_time(handler: asyncio.Task[Outcome], held: HeldTask) -> None:
     has."""
     assert held.ends_at is not None
     left_s = held.ends_at - asyncio.get_running_loop().time()
-    _cancel_after(left_s - margin_s(left_s), handler, held, CancelReason.STOPPED, held.ends_why)
+    delay_s = left_s - margin_s(left_s)
+    _unless_done(delay_s, handler, lambda: held.cancel(CancelReason.STOPPED, held.ends_why))
 
 
-def _cancel_after(
-    delay_s: float,
-    handler: asyncio.Task[Outcome],
-    held: HeldTask,
-    reason: CancelReason,
-    detail: str,
-) -> None:
-    """Cancel a handler that still runs after this time."""
-    timer = asyncio.get_running_loop().call_later(delay_s, held.cancel, reason, detail)
+def _unless_done(delay_s: float, handler: asyncio.Task[Outcome], act: Callable[[], None]) -> None:
+    """Call `act` if the handler still runs after this time."""
+    timer = asyncio.get_running_loop().call_later(delay_s, act)
     handler.add_done_callback(lambda _: timer.cancel())
 
 

@@ -379,7 +379,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Handover.wait_key": "The wait that suspended the task, if it has no recorded outcome yet, and its deadline in cluster time (0 = none).",
     "coord.v1.Handover.worker": "The last worker, its attempt number (0 = unknown), and why and when that attempt ended.",
     "coord.v1.HeartbeatItem.checkpoint": "Stored durably with the task if present.",
-    "coord.v1.HeartbeatItem.paused_ms": "Postpones the attempt timeout and the progress timeout by this long, because a debugger has stopped the handler. The total timeout is unaffected. Ignored below feature level 9.",
+    "coord.v1.HeartbeatItem.paused_ms": "Postpones the attempt timeout and the progress timeout by this long, because a debugger has stopped the handler. The total timeout is unaffected. Requires feature level 9.",
     "coord.v1.HeartbeatItem.progress_permille": "The handler's progress, from 0 to 1000, if it reported any.",
     "coord.v1.History": "Each node records its own history. The leader serves reads, unless they accept stale data.",
     "coord.v1.History.Configure": "Changes the settings of the whole cluster.",

@@ -113,9 +113,11 @@ async def test_a_cancelled_task_stops_its_handler_without_a_heartbeat(registry: 
     client = FakeClient()
     task = client.tasks.add()
     seen: list[str] = []
+    started: list[str] = []
 
     @registry.task()
     def work(_: object, ctx: TaskContext) -> int:
+        started.append(ctx.task_id)
         assert ctx.cancelled.wait(5)
         try:
             ctx.check_cancelled()
@@ -124,7 +126,7 @@ async def test_a_cancelled_task_stops_its_handler_without_a_heartbeat(registry: 
         return 1
 
     async with running_worker(client, registry, lease_ttl_ms=LEASE_MS) as worker:
-        await eventually(lambda: worker.running == 1)
+        await eventually(lambda: started and worker.running == 1)
         client.tasks.tell_lost(task, TaskState.CANCELLED, "not wanted")
         await eventually(lambda: worker.running == 0)
     assert seen == ["lease lost: cancelled: not wanted"]
