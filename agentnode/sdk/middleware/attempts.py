@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Sequence
 from contextvars import copy_context
 from functools import partial
+from typing import Final
 
 from agentnode.base.held import CancelReason
 from agentnode.base.outcome import (
@@ -26,6 +28,9 @@ from agentnode.sdk.middleware.layers import set_since
 from agentnode.sdk.middleware.operation import Middleware
 from agentnode.sdk.middleware.scope import AttemptScope, current_scope
 from agentnode.sdk.middleware.submits import around_child
+
+# The cluster enforces timeouts by revoking the lease, often before the worker's own timer fires.
+_TIMED_OUT: Final = re.compile(r"\w+: ((?:attempt time|no progress for |total time).*)")
 
 
 class AroundAttempt:
@@ -75,12 +80,14 @@ class AroundAttempt:
     def _error_of(self, outcome: Outcome) -> BaseException | None:
         """Return what `yield` raises. This mirrors how the worker settles the attempt."""
         run, held = self._run, self._run.held
+        if held.lost and (timeout := _TIMED_OUT.fullmatch(held.cancel_detail)):
+            return TimeoutError(timeout[1])
         if run.is_suspended or held.lost:
             return Interrupted()
         if isinstance(outcome, Done | Restarted):
             return None
         if held.cancel_reason is CancelReason.TIMEOUT:
-            return TimeoutError(f"the attempt {held.cancel_reason} {held.cancel_detail}")
+            return TimeoutError(f"attempt {held.cancel_reason} {held.cancel_detail}")
         if not isinstance(outcome, Failed) or held.cancel_reason is CancelReason.DRAIN:
             return Interrupted()
         error = run.error
@@ -88,7 +95,9 @@ class AroundAttempt:
 
 
 def _is_replay(run: Run) -> bool:
-    return bool(run.history.slots or run.history.outcomes or run.history.begun_effects)
+    history, left = run.history, run.held.claim.handover
+    has_waited = left is not None and left.wait_key
+    return bool(has_waited or history.slots or history.outcomes or history.begun_effects)
 
 
 def _instead_of(outcome: Outcome, other: Outcome) -> Outcome:
