@@ -38,6 +38,10 @@ class Feature(Part):
     limits: dict[str, int] = {}
     orders: tuple = ()  # additional rows of the timetable
 
+    def agent_options(self, program) -> dict:
+        """Return arguments for `Agent`."""
+        return {}
+
     def declare(self, program) -> None:
         """Add handlers to `program.agent`."""
 

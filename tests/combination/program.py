@@ -10,7 +10,10 @@ class Program:
     def __init__(self, trial, release: str) -> None:
         self.trial, self.release = trial, release
         self.features = list(trial.features.values())
-        self.agent = Agent(queue=QUEUE, version=release if trial.has("versions") else "")
+        options = {"version": release if trial.has("versions") else ""}
+        for feature in self.features:
+            options |= feature.agent_options(self)
+        self.agent = Agent(queue=QUEUE, **options)
         self.basics = {"retry": Retry(MAX_ATTEMPTS), "retention_ms": days(2)}
         self.options = {**self.basics, "limits": {}}
         for feature in self.features:

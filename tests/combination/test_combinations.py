@@ -48,6 +48,7 @@ def test_triples(origin):
         "by_name+cache+ordered+budget+output+deploy",
         "hedge+slots+budget+commit+crash",
         "node+board+children+key+budget+restore",
+        "child+middleware+effect+deploy",
         "mailbox+effect+budget+send+crash",
     ],
 )

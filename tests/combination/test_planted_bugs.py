@@ -124,6 +124,11 @@ BUGS = {
         f"{LIFECYCLE}.inheriting.inherited_labels",
         returns({}),
     ),
+    "middleware_follows_each_run": (
+        "submit+middleware+fork",
+        "coord.core.journal.forking.only_baggage",
+        returns(""),
+    ),
     "a_changed_priority_applies": (
         "submit+key+priority+crash",
         "coord.client.tasks.tasks.Tasks.set_priority",

@@ -21,7 +21,7 @@ FAULTS = {
     "restarted+fork": "an_answer_matches_its_order",
 }
 CONTROL = "submit+crash"
-NEWER_FEATURES = ("allowance", "approval", "priority")
+NEWER_FEATURES = ("allowance", "approval", "middleware", "priority")
 
 
 @pytest.mark.slow

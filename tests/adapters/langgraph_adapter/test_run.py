@@ -26,6 +26,7 @@ from coord.client import Budget, Client, OutputChunk, TaskFailedError, TaskState
 from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.agent_processes import agent as agent_process
+from tests.support.middleware import Recorder
 from tests.support.pages import Page, Shell
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
@@ -327,3 +328,17 @@ async def test_equal_steps_in_nodes_are_reported(cluster: LocalCluster, has_key:
     with capture_logs() as logs:
         await (await task_for(cluster, chain(node, node)).submit("input")).result()
     assert any("again with equal arguments" in one["event"] for one in logs) != has_key
+
+
+async def test_middleware_surrounds_its_steps(cluster: LocalCluster) -> None:
+    app = Agent(middleware=[seen := Recorder()])
+
+    @app.task()
+    async def work(ctx: Context) -> None:
+        await run_graph(ctx, chain(lambda _: {"log": ["a"]}), {"log": []})
+        await ctx.sleep(60_000)
+
+    cluster.work(app)
+    await (await work.submit()).result()
+    first, again = [one for one in seen.ended if "step turn" in one]
+    assert again == first.replace(" ok", " replay ok")

@@ -34,6 +34,7 @@ from agentnode import (
 from coord.client import Budget, OutputChunk, TaskFailedError, TaskState
 from coord.integrations.openai_agents import ApprovalRequest, CoordSession, run_agent
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.middleware import Recorder
 from tests.support.model_api import ChatApi, rate_limited
 from tests.support.pages import Page
 
@@ -433,3 +434,17 @@ async def test_a_tool_that_changes_the_context_is_reported(
     with capture_logs() as logs:
         await (await submit(cluster, handler)).result()
     assert sum("while tool 'pick' ran" in one["event"] for one in logs) == len(items)
+
+
+async def test_middleware_surrounds_its_steps(cluster: LocalCluster) -> None:
+    app = Agent(middleware=[seen := Recorder()])
+
+    @app.task()
+    async def work(ctx: Context) -> None:
+        await run_agent(agents.Agent("clerk", model=calling()), "Hello")
+        await ctx.sleep(60_000)
+
+    cluster.work(app)
+    await (await work.submit()).result()
+    first, again = [one for one in seen.ended if "model#" in one]
+    assert again == first.replace(" ok", " replay ok")

@@ -36,6 +36,7 @@ from coord.integrations.pydantic_ai import (
     resolve_external_event,
 )
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.middleware import Recorder
 from tests.support.model_api import BASE_URL, ChatApi, rate_limited
 from tests.support.pages import Page
 
@@ -429,3 +430,18 @@ async def test_a_tool_that_changes_the_deps_is_reported(
     with capture_logs() as logs:
         await (await submit(cluster, handler)).result()
     assert sum("while tool 'pick' ran" in one["event"] for one in logs) == len(items)
+
+
+async def test_middleware_surrounds_its_steps(cluster: LocalCluster) -> None:
+    app = Agent(middleware=[seen := Recorder()])
+    clerk = pydantic_ai.Agent("test", name="clerk", capabilities=[CoordDurability()])
+
+    @app.task()
+    async def work(ctx: Context) -> None:
+        await clerk.run("Hello")
+        await ctx.sleep(60_000)
+
+    cluster.work(app)
+    await (await work.submit()).result()
+    first, again = [one for one in seen.ended if "model" in one]
+    assert again == first.replace(" ok", " replay ok")
