@@ -24,6 +24,7 @@ nav:
       - Getting started:
           - guides/tutorial.md
           - guides/run-and-serve.md
+          - guides/embedded-store.md
           - guides/tour.md
           - guides/dashboard.md
           - guides/guarantees.md

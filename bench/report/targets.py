@@ -47,7 +47,7 @@ from bench.scenarios import (
     tuning,
     workflows,
 )
-from bench.scenarios.frameworks import langgraph
+from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
@@ -382,6 +382,14 @@ CLAIMS: tuple[Claim, ...] = (
             ("first resumed", "first_s", 1, "s"),
             ("all resumed", "last_s", 5, "s"),
             ("spare's memory, times the usual", "of_usual", 1.5, "x"),
+        )
+    ],
+    *[
+        _value(0, f"Embedded store, {row}: {what}", (one_file.NAME, row, figure), bound, unit)
+        for row in one_file.ROWS
+        for what, figure, bound, unit in (
+            ("time to the first result, times DBOS's", "of_dbos", 1, "x"),
+            ("memory of all processes", "memory_mb", 150, "MB"),
         )
     ],
     _ratio(0, CHAINS, "dbos", 3),

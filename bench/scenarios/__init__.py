@@ -33,7 +33,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
-from bench.scenarios.frameworks import langgraph
+from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
@@ -45,6 +45,7 @@ SCENARIOS: dict[str, Scenario] = {
         agent_run.SCENARIO,
         *agent_storage.SCENARIOS,
         langgraph.SCENARIO,
+        one_file.SCENARIO,
         floor.SCENARIO,
         *load.SCENARIOS,
         end_to_end.SCENARIO,

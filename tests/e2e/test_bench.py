@@ -234,3 +234,9 @@ def test_counts_repeat_and_show_one_entry_for_each_write(tmp_path: Path) -> None
         assert second[role].figures()["calls"] == pytest.approx(calls, rel=0.03)
     leader = first["leader"].figures()
     assert (leader["entries"], leader["syncs"], leader["grpc_messages"]) == (1, 1, 1)
+
+
+@pytest.mark.long
+def test_one_file_counts_the_script_and_its_node(tmp_path: Path) -> None:
+    found = medians(tmp_path, "--scenario", "one-file")["one-file"]
+    assert [row["processes"] for row in found] == [2, 2]

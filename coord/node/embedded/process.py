@@ -12,11 +12,11 @@ from typing import Final, NoReturn
 
 import structlog
 
+from coord.codec.errors import UnknownCommandError
 from coord.embedded.directory import LOCK, LOG
 from coord.embedded.launch import READY
 from coord.node.connections import allow_many_files
 from coord.node.embedded.node import EmbeddedNode
-from coord.replication.errors import LevelTooHighError
 from coord.runtime.logs import set_up_logs
 
 MAX_LOG_BYTES: Final = 1024 * 1024
@@ -139,6 +139,7 @@ def _send(user: asyncio.StreamWriter, line: str) -> None:
 
 
 def _explain(error: BaseException) -> str:
-    if isinstance(error, LevelTooHighError):
+    # A snapshot from a newer version has no error class of its own.
+    if isinstance(error, UnknownCommandError) or "upgrade this node" in str(error):
         return "a newer version of coord wrote it; upgrade coord (the data is intact)"
     return " ".join(str(error).split()) or type(error).__name__
