@@ -22,6 +22,7 @@ class Probe:
 
     def __init__(self) -> None:
         self.success_ns: list[int] = []
+        self.connected = asyncio.Event()  # set by the first successful write
 
     async def run(self, around: Surroundings) -> None:
         """Write until `around.stopping` is set. Writes overlap, so that a hanging one hides
@@ -33,6 +34,7 @@ class Probe:
                 with contextlib.suppress(CoordError):
                     await client.kv.put(KEY, b"x")
                     self.success_ns.append(around.recorder.now_ns())
+                    self.connected.set()
 
             while not around.stopping.is_set():
                 if len(under_way) < MAX_UNDER_WAY:

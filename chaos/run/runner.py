@@ -29,6 +29,7 @@ from coord.client import Client
 from coord.localcluster.launch import Setting
 
 ROLES_EVERY_S = 1.0
+CONNECT_S = 15.0
 DRAIN_S = 15.0
 
 
@@ -165,12 +166,18 @@ class Run:
         begun = around.recorder.now_ns()
         self.load_ns = (begun, begun)
         clients = asyncio.ensure_future(self._clients(around))
-        faults = asyncio.ensure_future(driver.run(planned))
         interrupted = asyncio.ensure_future(self.interrupted.wait())
+        connected = asyncio.ensure_future(self.probe.connected.wait())
         ends: set[asyncio.Future[Any]] = {clients, interrupted}
-        if planned and len(planned) == options.max_faults:
-            ends.add(faults)
+        tasks = {*ends, connected}
         try:
+            # On a busy machine, the faults could otherwise use up a short run before any client
+            # has connected. This wait still counts as a gap in the writes.
+            await asyncio.wait(tasks, timeout=CONNECT_S, return_when="FIRST_COMPLETED")
+            faults = asyncio.ensure_future(driver.run(planned))
+            tasks.add(faults)
+            if planned and len(planned) == options.max_faults:
+                ends.add(faults)
             await asyncio.wait(ends, timeout=options.duration_s, return_when="FIRST_COMPLETED")
             self.phase = "ending the load"
             faults.cancel()
@@ -182,9 +189,9 @@ class Run:
             if clients.done():
                 clients.result()
         finally:
-            for task in (faults, clients, interrupted):
+            for task in tasks:
                 task.cancel()
-            await asyncio.gather(faults, clients, interrupted, return_exceptions=True)
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _clients(self, around: Surroundings) -> None:
         async with asyncio.TaskGroup() as group:
