@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,15 +16,16 @@ from scripts.lib.mutate.mutants import MUTANTS
 from scripts.lib.mutate.trial import Result, try_mutants
 
 ROOT = Path(__file__).resolve().parents[3]
+SHARES = 64
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     options = _parser().parse_args(arguments)
+    mutants = _chosen(options.only) if options.share is None else MUTANTS[options.share :: SHARES]
     if options.list:
-        for mutant in MUTANTS:
+        for mutant in mutants:
             print(f"{mutant.name:44} {mutant.path}")
         return
-    mutants = _chosen(options.only)
     take_interrupts()
     try:
         sys.exit(asyncio.run(_run(mutants, options.jobs, options.timeout)))
@@ -44,7 +46,14 @@ def _parser() -> argparse.ArgumentParser:
     )
     cores = len(os.sched_getaffinity(0))
     parser.add_argument("--jobs", type=_positive, default=cores, help="mutants at a time")
-    parser.add_argument(
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument(
+        "--share",
+        type=_share,
+        metavar="COMMIT",
+        help=f"only the one of {SHARES} shares that this commit hash selects",
+    )
+    choice.add_argument(
         "--only", action="append", default=[], metavar="NAME", help="this one; can be repeated"
     )
     parser.add_argument(
@@ -59,6 +68,12 @@ def _positive(text: str) -> int:
     if value < 1:
         raise ValueError(text)
     return value
+
+
+def _share(commit: str) -> int:
+    if not re.fullmatch(r"[0-9a-fA-F]+", commit):
+        raise argparse.ArgumentTypeError(f"expected a commit hash, got {commit!r}")
+    return int(commit[:2], 16) % SHARES
 
 
 def _chosen(names: Sequence[str]) -> Sequence[Mutant]:

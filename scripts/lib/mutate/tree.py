@@ -11,7 +11,8 @@ from tempfile import TemporaryDirectory
 
 from scripts.lib.mutate.mutant import Mutant
 
-_FOLDERS = ("agentnode", "chaos", "coord", "docs", "examples", "proto", "scripts", "tests")
+_PACKAGES = ("agentnode", "bench", "chaos", "coord", "examples", "scripts", "tests")
+_FOLDERS = (*_PACKAGES, "deploy", "docs", "proto")
 _FILES = ("pyproject.toml", "setup.py")
 # A compiled core would hide the mutated sources.
 _LEFT_OUT = shutil.ignore_patterns("__pycache__", "*.so", ".hypothesis", ".pytest_cache")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from pathlib import Path
 from typing import Any
 
@@ -28,12 +29,7 @@ def test_its_tests_exist(one: Mutant) -> None:
     assert one.tests
     for test in one.tests:
         file, _, name = test.partition("::")
-        source = (ROOT / file).read_text(encoding="utf-8")
-        functions = {
-            node.name
-            for node in ast.walk(ast.parse(source))
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-        }
+        functions = re.findall(r"def (test_\w+)", (ROOT / file).read_text(encoding="utf-8"))
         assert not name or name.partition("[")[0] in functions, test
 
 
@@ -72,6 +68,13 @@ def test_the_last_line_counts_and_the_exit_code_tells(
     lines = capsys.readouterr().out.splitlines()
     assert lines[-1] == f"caught {2 if caught else 0} of 2"
     assert all(name in lines[position] for position, name in enumerate(names))
+
+
+def test_the_shares_cover_every_mutant_once(capsys):
+    for share in range(cli.SHARES):
+        cli.main(["--list", "--share", f"{share:02x}c0ffee"])
+    listed = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
+    assert sorted(listed) == sorted(one.name for one in MUTANTS)
 
 
 def test_an_unknown_name_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
