@@ -118,8 +118,8 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.getoption("--long"):
-        return
+    if config.getoption("--long") or config.getoption("--share") is not None:
+        return  # a share has already deselected the long tests that it does not run
     skip = pytest.mark.skip(reason="full-length test; run with --long")
     for item in items:
         if item.get_closest_marker("long") is not None:

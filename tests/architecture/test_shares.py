@@ -31,6 +31,15 @@ def test_the_shares_divide_a_family_evenly() -> None:
     assert {len(run) for run in runs} == {len(FAMILY) // shares.SHARES}
 
 
+def test_each_long_process_test_runs_in_one_share():
+    rotating = [f"tests/e2e/test_bad_stores.py::test_fault[{number}]" for number in range(40)]
+    long = [*rotating, *FAMILY, "tests/adapters/any/test_durability.py::test_one"]
+    runs = [selected(long, share, marker="long") for share in range(shares.LONG_SHARES)]
+    assert sorted(one for run in runs for one in run) == sorted(rotating)
+    assert {len(run) for run in runs} == {1, 2}
+    assert selected(long, 0, marker="long", long=True) == long
+
+
 def test_a_file_has_the_same_share_when_it_runs_alone() -> None:
     together = selected(["tests/unit/chaos/test_broken.py::test_one", *FAMILY], 1)
     assert [one for one in together if one in FAMILY] == selected(FAMILY, 1)
@@ -51,15 +60,17 @@ def test_compatibility_tests_never_rotate(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_a_commit_chooses_its_share() -> None:
-    assert [shares.share_of_commit(one) for one in ("0", "3", "534b", "534b3cde")] == [0, 3, 1, 1]
+    assert [shares.share_of_commit(one) for one in ("0", "3", "534b", "534b3cde")] == [0, 3, 19, 19]
     with pytest.raises(ArgumentTypeError, match="expected a commit hash"):
         shares.share_of_commit("HEAD")
 
 
-@pytest.mark.parametrize("pattern", [*shares.BY_TEST, *(f"{one}::*" for one in shares.BY_FILE)])
+@pytest.mark.parametrize(
+    "pattern", [*shares.BY_TEST, *shares.ON_REQUEST, *(f"{one}::*" for one in shares.BY_FILE)]
+)
 def test_every_family_exists(pattern: str) -> None:
     assert any(
         fnmatchcase(f"{path.relative_to(ROOT).as_posix()}::{name}", pattern)
-        for path in (ROOT / pattern).parent.glob("test_*.py")
+        for path in ROOT.glob(f"{Path(pattern).parent}/test_*.py")
         for name in re.findall(r"def (test_\w+)", path.read_text(encoding="utf-8"))
     )

@@ -1,6 +1,7 @@
 """A pytest plugin that runs one share of the expensive test families: `--share COMMIT`.
 
-Only `slow` tests rotate. Without the option, or with `--long`, all of them run."""
+A share has a part of the listed `slow` tests and a smaller part of the `long` process tests.
+`--long` overrides it."""
 
 from __future__ import annotations
 
@@ -14,6 +15,7 @@ from zlib import crc32
 import pytest
 
 SHARES = 4
+LONG_SHARES = 32
 
 # Patterns of test ids, without parameters. The matching tests of a file take turns.
 BY_TEST = (
@@ -52,6 +54,15 @@ BY_FILE = (
     "tests/e2e/test_chaos_stock.py",
     "tests/e2e/test_cluster_script.py",
 )
+# The `long` tests in these folders start processes, and take turns too.
+LONG_FOLDERS = tuple(
+    f"tests/{name}/" for name in ("adapters", "compat", "deploy", "e2e", "integration", "security")
+)
+# Exceptions, which only `--long` runs
+ON_REQUEST = (
+    # These take minutes.
+    "tests/adapters/*/test_durability.py::*",
+)
 # Compatibility with released programs and data is tested in every run.
 _ALWAYS = re.compile(r"^tests/(compat|golden)/|test_released_|AtLevel\d")
 
@@ -59,8 +70,8 @@ _ALWAYS = re.compile(r"^tests/(compat|golden)/|test_released_|AtLevel\d")
 def share_of_commit(commit: str) -> int:
     """Return the share for a commit hash. An abbreviated hash gives the same one."""
     if not re.fullmatch(r"[0-9a-fA-F]+", commit):
-        raise ArgumentTypeError(f"expected a commit hash or 0 to {SHARES - 1}, got {commit!r}")
-    return int(commit[0], 16) % SHARES
+        raise ArgumentTypeError(f"expected a commit hash, got {commit!r}")
+    return int(commit[:2], 16) % LONG_SHARES
 
 
 def assign_shares(test_ids: Iterable[str]) -> dict[str, int]:
@@ -79,12 +90,25 @@ def assign_shares(test_ids: Iterable[str]) -> dict[str, int]:
     return shares
 
 
+def assign_long_shares(test_ids: Iterable[str]) -> dict[str, int]:
+    """Return the share of each `long` test that has one."""
+    shares: dict[str, int] = {}
+    seen: Counter[str] = Counter()
+    for test_id in test_ids:
+        file, function = test_id.partition("::")[0], test_id.partition("[")[0]
+        excluded = any(fnmatchcase(function, pattern) for pattern in ON_REQUEST)
+        if file.startswith(LONG_FOLDERS) and not excluded:
+            shares[test_id] = (crc32(file.encode()) + seen[file]) % LONG_SHARES
+            seen[file] += 1
+    return shares
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--share",
         type=share_of_commit,
         metavar="COMMIT",
-        help=f"run one of {SHARES} shares of the expensive families, by commit hash or number",
+        help="run the share of slow and long tests that a commit hash selects",
     )
 
 
@@ -102,7 +126,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         for item in items
         if item.get_closest_marker("slow") and not item.get_closest_marker("long")
     )
-    others = {test_id for test_id, share in shares.items() if share != chosen}
+    others = {test_id for test_id, share in shares.items() if share != chosen % SHARES}
+    long = [item.nodeid for item in items if item.get_closest_marker("long")]
+    long_shares = assign_long_shares(long)
+    others.update(test_id for test_id in long if long_shares.get(test_id) != chosen)
     config.hook.pytest_deselected(items=[item for item in items if item.nodeid in others])
     items[:] = [item for item in items if item.nodeid not in others]
 
@@ -111,4 +138,7 @@ def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
     if (chosen := _chosen(config)) is not None:
-        terminalreporter.line(f"ran 1/{SHARES} of the expensive families: --share={chosen}")
+        terminalreporter.line(
+            f"ran 1/{SHARES} of the slow families and 1/{LONG_SHARES} of the long process tests: "
+            f"--share={chosen:02x}"
+        )
