@@ -301,7 +301,7 @@ FOLDER_ORDER = {
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
 ENTRY_POINTS = {
-    *("agentnode", "agentnode.__main__", "agentnode.cli"),
+    *("agentnode", "agentnode.__main__", "agentnode.cli", "agentnode.exports"),
     *("coord.core.digest", "coord.core.domains", "coord.core.fences", "coord.core.invariants"),
     *("coord.core.legacy", "coord.core.machine", "coord.core.restore", "coord.core.snapshot"),
     "coord.core.reserves",
