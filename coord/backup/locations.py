@@ -35,7 +35,7 @@ def open_destination(location: Location) -> Destination:
     try:
         from coord.backup.s3 import Bucket
     except ImportError as error:
-        raise BackupError("S3 needs boto3; run: pip install 'coord-store[s3]'") from error
+        raise BackupError("S3 needs boto3; run: pip install 'boto3>=1.36'") from error
     prefix = prefix.strip("/")
     return Bucket(bucket, prefix and prefix + "/")
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import metadata
 
 
@@ -17,7 +18,7 @@ def requires(extra: str, lowest: Mapping[str, str]) -> Iterator[None]:
     """Guard the imports of an adapter. `lowest` maps each distribution that the extra installs to
     its lowest supported version. An ImportError in the block means that the framework has changed,
     or that one of its own dependencies is missing."""
-    install = f"pip install 'coord-store[{extra}]'"
+    install = _install_command(extra, lowest)
     installed = []
     for name, floor in lowest.items():
         try:
@@ -40,6 +41,18 @@ def requires(extra: str, lowest: Mapping[str, str]) -> Iterator[None]:
         raise FrameworkError(
             f"the {extra} adapter does not work with {', '.join(installed)} ({error}): {install}"
         ) from error
+
+
+def _install_command(extra: str, lowest: Mapping[str, str]) -> str:
+    """Return a command that names an extra's packages. pip would search PyPI for our own name."""
+    wanted = []
+    with suppress(metadata.PackageNotFoundError):
+        for line in metadata.requires("coord-store") or ():
+            requirement, _, marker = line.partition(";")
+            if marker.strip() == f'extra == "{extra}"':
+                wanted.append(requirement.strip())
+    wanted = wanted or [f"{name}>={floor}" for name, floor in lowest.items()]
+    return shlex.join(["pip", "install", *wanted])
 
 
 def _release(version: str) -> tuple[int, ...]:

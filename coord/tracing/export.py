@@ -33,7 +33,10 @@ def export_from_environment(service: str) -> bool:
         from opentelemetry.sdk.trace import TracerProvider
         from opentelemetry.sdk.trace.export import BatchSpanProcessor
     except ImportError:
-        raise ExportError("OpenTelemetry is missing: pip install 'coord-store[otel]'") from None
+        raise ExportError(
+            "OpenTelemetry is missing: "
+            "pip install 'opentelemetry-sdk>=1.28' 'opentelemetry-exporter-otlp-proto-http>=1.28'"
+        ) from None
     try:
         resource = Resource.create()
         if str(resource.attributes.get("service.name")).startswith("unknown_service"):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 import subprocess
 import sys
+import tomllib
 from importlib import import_module, metadata
 from pathlib import Path
 
@@ -22,8 +24,8 @@ from coord.testing import LocalCluster
 pytestmark = pytest.mark.slow
 
 
-def test_a_missing_framework_names_the_extra() -> None:
-    wanted = r"needs no-such-framework, which is not installed: .*'coord-store\[toy\]'"
+def test_a_missing_framework_comes_with_an_install_command() -> None:
+    wanted = r"needs no-such-framework, which is not installed: pip install 'no-such-framework>=1'"
     with pytest.raises(FrameworkError, match=wanted), requires("toy", {"no-such-framework": "1"}):
         pytest.fail("the imports must not run")
 
@@ -59,10 +61,11 @@ def test_each_adapter_reports_its_missing_framework(
 
     monkeypatch.setattr(metadata, "version", missing)
     monkeypatch.delitem(sys.modules, f"coord.integrations.{extra}", raising=False)
-    with pytest.raises(
-        FrameworkError, match=rf"not installed: pip install 'coord-store\[{extra}\]'"
-    ):
+    with pytest.raises(FrameworkError) as raised:
         import_module(f"coord.integrations.{extra}")
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    packages = shlex.split(str(raised.value).partition("not installed: pip install ")[2])
+    assert packages == project["optional-dependencies"][extra]
 
 
 def resolved(requirements: str, *options: str) -> list[str]:

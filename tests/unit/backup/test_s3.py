@@ -112,5 +112,5 @@ def test_retention_leaves_other_series_alone(s3: FakeS3, folder: str) -> None:
 
 def test_without_boto3_the_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "coord.backup.s3", None)
-    with pytest.raises(BackupError, match=r"pip install 'coord-store\[s3\]'"):
+    with pytest.raises(BackupError, match=r"pip install 'boto3>=1\.36'"):
         open_destination("s3://bucket")

@@ -392,7 +392,7 @@ def test_a_missing_extra_is_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "opentelemetry.sdk.trace", None)
     with capture_logs() as logs:
         start_export()
-    assert "pip install 'coord-store[otel]'" in logs[0]["why"]
+    assert "pip install 'opentelemetry-sdk>=" in logs[0]["why"]
 
 
 _UNTRACED = """
