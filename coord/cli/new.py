@@ -17,12 +17,11 @@ from coord.terminal.text import printable
 
 FILES = ("agent.py", "test_agent.py", "README.md")
 NEXT_STEPS = """
-Run the tests, which need no cluster:
+Run the agent:
   cd {directory}
-  pip install pytest
-  pytest
+  python agent.py tides
 
-README.md shows how to run the agent on a local cluster."""
+README.md shows how to test it, and how to move it to a cluster."""
 
 
 def register(app: typer.Typer) -> None:

@@ -1,4 +1,4 @@
-"""The tour and the tutorial work on real nodes."""
+"""The README, the tour and the tutorial work on real nodes."""
 
 from __future__ import annotations
 
@@ -86,11 +86,12 @@ async def test_the_tour_works_on_real_nodes(port: int, capfd: pytest.CaptureFixt
     assert "fencing token: " in capfd.readouterr().out
 
 
-def paste(script: str, folder: Path, port: int) -> str:
+def paste(script: str, folder: Path) -> str:
     """Run a script in bash, and return its output."""
     environment = {
         **os.environ,
-        "COORD_ENDPOINTS": f"127.0.0.1:{port}",
+        "COORD_ENDPOINTS": "",
+        "COORD_DIR": str(folder / ".coord"),
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "PYTHONUNBUFFERED": "1",
     }
@@ -98,12 +99,32 @@ def paste(script: str, folder: Path, port: int) -> str:
     return subprocess.check_output(command, cwd=folder, env=environment, text=True, timeout=200)
 
 
+def until_logged(text: str) -> str:
+    return f"until grep -qs '{text}' log; do kill -0 $!; sleep 0.02; done\n"
+
+
+@pytest.mark.slow
+def test_the_first_program_of_the_readme_resumes_after_a_kill(tmp_path: Path) -> None:
+    page = Page("../README.md")
+    (tmp_path / "app.py").write_text(page.block("# app.py"))
+    _, *lines = page.block("$ python app.py").splitlines()
+    script = "\n".join(line[2:] for line in lines if line.startswith("$ "))
+    paste("exec >log\n" + script.replace("sleep 4;", until_logged("writing body")), tmp_path)
+    shown = [line for line in lines if not line.startswith("$ ")]
+    assert (tmp_path / "log").read_text().splitlines() == shown
+
+
 @pytest.mark.long
 def test_the_tutorial_works_when_pasted(port: int, tmp_path: Path) -> None:
     page = Page("guides/tutorial.md")
     save_files(page, tmp_path)
-    first_step = 'until [[ $(coord task journal "$task") == *ask_model* ]]; do :; done\n'
-    printed = paste(commands(page, port).replace("kill -9", f"{first_step}kill -9"), tmp_path, port)
+    script = "".join(page.blocks("bash")[1:]).partition("coord local up")[0]
+    script = script.replace("kill $!", f"{until_logged('waiting for approval')}kill $!")
+    script = script.replace("kill -9", f"{until_logged('the causes')}kill -9")
+    paste(f"exec >log 2>&1\n{script}{commands(page, port)}", tmp_path)
+    printed = (tmp_path / "log").read_text()
+    assert printed.count("ask_model:") == 3
+    assert "\nPublished\n" in printed
     assert printed.count("asking: the history") == printed.count("published:") == 1
     assert '"Published"' in printed
     assert "1 passed" in printed

@@ -1,4 +1,4 @@
-"""The snippets of the README and of the guides to tasks run on the in-memory cluster."""
+"""The snippets of the guides to tasks run on the in-memory cluster."""
 
 from __future__ import annotations
 
@@ -22,27 +22,6 @@ async def open_page(cluster, tmp_path):
             return page, await stack.enter_async_context(project_of(page, cluster, tmp_path))
 
         yield opened
-
-
-async def test_readme(open_page):
-    """tests/e2e/test_tour.py runs `coord local`."""
-    page, project = await open_page("../README.md")
-    lines = page.block("agentnode run").splitlines()
-    script = [line for line in lines if not line.startswith(("source ", "coord local "))]
-    assert '"All about tides"' in await project.run("\n".join(script))
-
-
-async def test_tutorial(open_page, cluster):
-    page, project = await open_page("guides/tutorial.md")
-    await project.run(page.block("task=$("))
-    await cluster.advance(7)
-    await project.run(page.block("kill -9"))
-    await cluster.advance(30)
-    assert (await project.run(page.block("coord task journal"))).count("ask_model:") == 3
-    printed = await project.run(page.block("coord task approve "))
-    assert '"Published"' in printed
-    assert printed.count("published: Notes on the history of tides.") == 1
-    assert "asking" not in printed
 
 
 async def test_the_test_of_the_tutorial(open_page, cluster, capsys):
