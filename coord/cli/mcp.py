@@ -9,8 +9,8 @@ import typer
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note
-from coord.cli.remote import Remote, is_endpoint, remote
-from coord.cli.values import text_argument
+from coord.cli.remote import Remote, remote
+from coord.cli.values import is_endpoint, text_argument
 
 
 def register(app: typer.Typer) -> None:

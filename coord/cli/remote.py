@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import re
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any, Concatenate, ParamSpec
 
@@ -14,7 +13,7 @@ from coord.cli.common import COMMON, DEFAULT_ENDPOINTS, Common
 from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goes with output_of
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError
 from coord.cli.output import Format, Output
-from coord.cli.values import text_argument
+from coord.cli.values import is_endpoint, text_argument
 from coord.client import Client
 from coord.client.transport.errors import CoordError, NoLeaderError, TooStaleError, UnavailableError
 from coord.embedded.directory import directory_of
@@ -136,12 +135,6 @@ def check_endpoints(text: str) -> str:
         if not is_endpoint(endpoint) and directory_of(endpoint) is None:
             raise CommandError(f"endpoint {endpoint.strip()!r} is not HOST:PORT", USAGE)
     return text
-
-
-def is_endpoint(text: str) -> bool:
-    """Return whether this is host:port, or [IPv6 address]:port."""
-    found = re.fullmatch(r"\s*(\[[0-9A-Fa-f:.%]+\]|[^\s:/,\[\]]+):([0-9]{1,5})\s*", text)
-    return found is not None and 0 < int(found[2]) < 65_536
 
 
 async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any) -> None:

@@ -32,6 +32,12 @@ def read_value(argument: str) -> bytes:
         return textfiles.read_bytes(source)
 
 
+def is_endpoint(text: str) -> bool:
+    """Return whether this is host:port, or [IPv6 address]:port."""
+    found = re.fullmatch(r"\s*(\[[0-9A-Fa-f:.%]+\]|[^\s:/,\[\]]+):([0-9]{1,5})\s*", text)
+    return found is not None and 0 < int(found[2]) < 65_536
+
+
 def text_argument(argument: str, what: str) -> str:
     """Return the value of an argument as text. `what` names the option in messages."""
     data = read_value(argument)

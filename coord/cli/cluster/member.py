@@ -9,7 +9,8 @@ import typer
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
-from coord.cli.remote import Remote, group, is_endpoint, remote
+from coord.cli.remote import Remote, group, remote
+from coord.cli.values import is_endpoint
 from coord.client import Client, CoordError, Member
 from coord.terminal.options import whole
 

@@ -9,8 +9,7 @@ import typer
 
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note, pairs
-from coord.cli.remote import is_endpoint
-from coord.cli.values import text_argument
+from coord.cli.values import is_endpoint, text_argument
 from coord.terminal.help import PlainCommand
 from coord.terminal.imports import without_collections
 from coord.terminal.interrupts import take_interrupts

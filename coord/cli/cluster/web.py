@@ -12,7 +12,8 @@ import typer
 
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note
-from coord.cli.remote import Remote, is_endpoint, remote
+from coord.cli.remote import Remote, remote
+from coord.cli.values import is_endpoint
 from coord.terminal.imports import without_collections
 from coord.terminal.options import whole
 from coord.web.settings import DEFAULT_LISTEN, WebSettings
