@@ -1,8 +1,8 @@
 """A `dataclass` decorator that generates each method on its first use.
 
 The standard one compiles up to six methods per class on every import. With hundreds of classes, of
-which a process uses few, that is a quarter of its startup time. Modules that declare several data
-classes use this one. Type checkers and the compiled core (setup.py) see the standard decorator."""
+which a process uses few, that is a quarter of its startup time. The SDK, the client and the node
+use this one. Type checkers and the compiled core (setup.py) see the standard decorator."""
 
 from __future__ import annotations
 

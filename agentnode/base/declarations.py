@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from coord.client import Rate
 from coord.pb.task_type_pb2 import TaskType
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

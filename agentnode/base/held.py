@@ -11,7 +11,6 @@ import logging
 import re
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
@@ -19,6 +18,7 @@ from agentnode.base.ports import ClaimedTask
 from agentnode.base.spending import Spending
 from agentnode.errors import TaskCancelledError
 from coord import clock
+from coord.records import dataclass
 
 if TYPE_CHECKING:
     from coord.tracing.spans import Span

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -16,6 +16,7 @@ from agentnode.base.version import running_version
 from coord.client import LimitBudget, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
 from coord.pb.workflow_pb2 import WorkflowDefinition
+from coord.records import dataclass
 
 T = TypeVar("T")
 

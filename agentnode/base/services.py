@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import NamedTuple, Protocol, TypeVar
 
 from agentnode.base.held import HeldTask
@@ -22,6 +22,7 @@ from agentnode.base.ports import (
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.errors import TaskCancelledError
 from coord.client import Client
+from coord.records import dataclass
 
 _T = TypeVar("_T")
 

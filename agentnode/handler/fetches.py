@@ -14,7 +14,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from typing import Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
@@ -30,6 +30,7 @@ from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.topics import Topics
 from coord.pb import topic_pb2 as pb
+from coord.records import dataclass
 
 # What one turn records at most. The cluster does not count it toward the journal's usual limits.
 _MAX_ENTRIES: Final = 19_000

@@ -12,7 +12,7 @@ import inspect
 import json
 import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
@@ -60,6 +60,7 @@ from coord.client.mailboxes.types import (
     request_id_in,
 )
 from coord.client.tasks.baggage import BAGGAGE_HEADER
+from coord.records import dataclass
 
 T = TypeVar("T")
 

@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Awaitable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
-from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
@@ -19,6 +18,7 @@ from agentnode.errors import PermanentError, TaskRestarting
 from agentnode.handler.context import ContextServices
 from agentnode.replay.scope import current_step
 from coord.client import CoordError, Parent
+from coord.records import dataclass
 
 CHILDREN_LEVEL: Final = 8
 _LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import json
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite, KvApi
@@ -20,6 +19,7 @@ from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, Written, is_without_journal
 from agentnode.replay.outcomes import stored
 from agentnode.replay.slots import Note, Slot
+from coord.records import dataclass
 
 Write = Callable[[JournalWrite], Awaitable[Written]]
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
 
 from coord.client.serializer.annotations import signature_of
+from coord.records import dataclass
 from coord.workflow.expressions import Placeholder
 
 

@@ -12,11 +12,12 @@ import hmac
 import os
 import re
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from coord import textfiles
 from coord.backup.errors import BackupError
+from coord.records import dataclass
 from coord.security.private_files import PRIVATE, exposure_advice, is_exposed
 
 _KEY_BYTES: Final = 32

@@ -19,7 +19,6 @@ import hashlib
 import secrets
 import struct
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from typing import Final
 
 import zstandard
@@ -27,6 +26,7 @@ import zstandard
 from coord.backup.encryption import BackupKey, BlockCipher
 from coord.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.backup.manifest import BackupInfo, Manifest, Summary, from_object, parse_object, to_json
+from coord.records import dataclass
 
 FORMAT: Final = 1
 _MAGIC: Final = b"COORDBAK"

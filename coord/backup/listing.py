@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from coord.backup.destination import Destination, StoredFile
 from coord.backup.errors import BackupError, DamagedBackupError
 from coord.backup.format import FOOTER_BYTES, is_footer, read_header, read_up_to
 from coord.backup.locations import Location, open_destination
 from coord.backup.manifest import BackupInfo
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

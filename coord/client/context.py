@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from coord.client.durations import Duration, to_ms
 from coord.client.session import SessionKeeper, Writer
@@ -13,6 +12,7 @@ from coord.client.transport.forks import check_same_process
 from coord.client.transport.retry import Caller, Deadline
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

@@ -7,7 +7,7 @@ the domains."""
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sized
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, NamedTuple
 
 from coord.core.base.access import Access
@@ -23,6 +23,7 @@ from coord.core.base.values import VALUES_LEVEL, Compressed
 from coord.core.batch import Reply
 from coord.core.sessions.state import LetGo
 from coord.core.state import State
+from coord.records import dataclass
 
 MakeTables = Callable[[Limits, Mapping[str, Any]], Any]
 """A function that creates the tables of a domain: an object whose `tables()` lists the tables with

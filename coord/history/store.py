@@ -8,7 +8,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -22,6 +22,7 @@ from coord.history.records import HELD, Copied, DamagedError, Row
 from coord.history.segment import Segment, is_damage
 from coord.history.terms import folded
 from coord.history.values import MIN_VALUE_BYTES
+from coord.records import dataclass
 
 T = TypeVar("T")
 

@@ -17,8 +17,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
-from dataclasses import dataclass
 from random import Random
+
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

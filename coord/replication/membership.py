@@ -14,11 +14,12 @@ election. Votes, acknowledgements and confirmations of reads count only if they 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NoReturn
 
 import msgpack
 
+from coord.records import dataclass
 from coord.replication.errors import InvariantError
 from coord.replication.port import (
     AddLearner,

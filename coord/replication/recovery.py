@@ -9,8 +9,9 @@ entries of the WAL stay: a snapshot never costs an entry that matches it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from coord.records import dataclass
 from coord.replication.entry_kinds import NO_OP
 from coord.replication.errors import SnapshotUnusableError
 from coord.replication.membership import Membership, decode_members, membership

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 from urllib.parse import unquote
@@ -20,6 +20,7 @@ from google.protobuf.message import DecodeError, Message
 from coord.core.base.access import ANONYMOUS, Needs, Principal
 from coord.core.base.bounds import check_namespace
 from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.records import dataclass
 from coord.rpc.status import refusal
 from coord.rpc.streams.answer_room import AnswerRoom, NoRoomError, Reader
 from coord.runtime import errors

@@ -11,7 +11,7 @@ import asyncio
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -28,6 +28,7 @@ from coord.core.state import State
 from coord.history.history import History
 from coord.pb import auth_pb2
 from coord.pb.cluster_pb2 import NodeDiagnosis
+from coord.records import dataclass
 from coord.replication.port import Replicator, StateMachine, WriteBlock
 from coord.rpc.access import Rules
 from coord.rpc.audit import EdgeAudit

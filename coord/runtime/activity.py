@@ -8,13 +8,13 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple
 
 from coord.core.base.names import Name
 from coord.core.base.request import Event
 from coord.core.state import State
+from coord.records import dataclass
 from coord.runtime.parts import Part
 
 STEP_MS: Final = 5_000

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from coord.records import dataclass
 from coord.runtime.state_copy import Pace
 
 

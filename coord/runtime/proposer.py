@@ -14,7 +14,6 @@ A request ends in one of these ways, and its caller gets:
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, Protocol
 
@@ -25,6 +24,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Reply, Request
 from coord.core.domains import REGISTRY
+from coord.records import dataclass
 from coord.replication.port import (
     BusyError,
     OutcomeUnknownError,

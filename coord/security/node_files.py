@@ -14,7 +14,7 @@ import datetime as dt
 import ipaddress
 import os
 import ssl
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +23,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from coord.records import dataclass
 from coord.security.bundle import Trusted, ends_at, pem_of, read_bundle, trusted_at
 from coord.security.chains import trust_path
 from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, identity_in

@@ -9,9 +9,11 @@ import ipaddress
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 from urllib.parse import unquote
+
+from coord.records import dataclass
 
 # The first variable that is set counts, even if it is empty. gRPC ignores upper-case spellings.
 _PROXY_VARIABLES: Final = ("grpc_proxy", "https_proxy", "http_proxy")

@@ -13,9 +13,10 @@ import re
 import secrets
 import ssl
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
+
+from coord.records import dataclass
 
 if TYPE_CHECKING:
     from cryptography import x509  # loading it takes longer than all that happens here

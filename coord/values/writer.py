@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
 
+from coord.records import dataclass
 from coord.values.errors import StoreReplacedError
 from coord.values.port import StoreWorker
 from coord.wal.errors import DiskFullError

@@ -19,9 +19,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from zlib import crc32
 
+from coord.records import dataclass
 from coord.wal.advice import advice_on
 from coord.wal.errors import DataDirectoryError, DataDirectoryLostError, StorageDamagedError
 from coord.wal.filesystem import FileLock, FileSystem, OsFileSystem

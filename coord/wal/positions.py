@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass
 
+from coord.records import dataclass
 from coord.wal.filesystem import FileSystem
 from coord.wal.format import decode_record
 from coord.wal.io import read_part

@@ -11,10 +11,10 @@ order.
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 from typing import Any
 from zlib import crc32
 
+from coord.records import dataclass
 from coord.wal.sealed import SealError, seal, sealed_size, unseal
 
 _MAGIC = b"COORDSNP"

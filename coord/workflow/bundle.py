@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from coord.pb import workflow_pb2 as pb
+from coord.records import dataclass
 from coord.workflow.digest import digest_of
 from coord.workflow.problems import Problem
 

@@ -6,9 +6,10 @@ import difflib
 import heapq
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
+
+from coord.records import dataclass
 
 Path = tuple[str | int, ...]
 """The place of a value in a definition: ("nodes", "plan", "after", 0)."""

@@ -6,7 +6,7 @@ import builtins
 import contextlib
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from coord.client.blobs.large_values import upload_value
@@ -24,6 +24,7 @@ from coord.pb import board_pb2 as pb
 from coord.pb import common_pb2
 from coord.pb.blob_pb2 import DeleteBlobRequest
 from coord.pointers import CHUNK_BYTES
+from coord.records import dataclass
 
 _SERVICE: Final = "/coord.v1.Boards/"
 WRITE_BOARD = ClientMethod(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
-from dataclasses import dataclass
 from types import TracebackType
 from typing import Final, Literal, Protocol
 
@@ -13,6 +12,7 @@ from coord.client.transport.errors import CoordError, DeadlineError
 from coord.client.types import KeyValue
 from coord.pb import etcd_kv_pb2 as kv_pb
 from coord.pb import etcd_rpc_pb2 as pb
+from coord.records import dataclass
 
 MAX_UNREAD_BYTES: Final = 4 * 1024 * 1024
 _EVENT_BYTES: Final = 400

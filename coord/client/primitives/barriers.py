@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from coord.client.durations import Duration, to_ms
 from coord.client.primitives.grants import Wanted, not_acquired
 from coord.client.primitives.listing import Primitive
 from coord.client.transport.errors import OutcomeUnknownError
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

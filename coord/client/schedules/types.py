@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final, Literal, TypeAlias
 
 from coord.client.task_spec import TaskSpec
 from coord.client.workflow_types import FactValue
+from coord.records import dataclass
 
 Overlap: TypeAlias = Literal["allow", "skip", "queue", "cancel"]
 

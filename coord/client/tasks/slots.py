@@ -15,7 +15,8 @@ number of free slots is negative until another task leaves.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from coord.records import dataclass
 
 Key = tuple[str, int]  # a task, and the fencing token under which it is held
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any, Final
 
@@ -18,6 +17,7 @@ from coord.client.transport.errors import CoordError
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
 from coord.pb import task_type_pb2 as pb
+from coord.records import dataclass
 from coord.task_options.table import OPTIONS
 
 _SERVICE: Final = "/coord.v1.TaskTypes/"

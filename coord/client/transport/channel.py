@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -30,6 +29,7 @@ from coord.client.transport.forks import note_use
 from coord.client.transport.patience import Patience
 from coord.client.transport.roots import naming_proxy
 from coord.client.transport.stream import MAX_CALL_BYTES, CallStream, NoStreamsError
+from coord.records import dataclass
 
 Req = TypeVar("Req", bound=Message)
 Rep = TypeVar("Rep", bound=Message)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from coord.client.transport.channel import Metadata
 from coord.durations import Duration, to_ms
+from coord.records import dataclass
 
 _ASK_KEY = "coord-max-stale-ms"
 _AGE_KEY = "coord-age-ms"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -17,6 +17,7 @@ from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.workflow_types import NodeState, Workflow, WorkflowNode
 from coord.client.workflows.convert import workflow_from
 from coord.pb import workflow_pb2 as pb
+from coord.records import dataclass
 from coord.workflow.problems import did_you_mean
 
 # Shared: workflows that end together are heard of together, and their callers go on together.

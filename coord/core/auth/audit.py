@@ -7,7 +7,6 @@ same holds for what needs no right, such as one's own tokens, once a user has ha
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final
 
 from coord.audit_chain import NO_HASH, chain_hash
@@ -23,6 +22,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec
 from coord.core.state import State
+from coord.records import dataclass
 
 _SHARED_MS: Final = 60_000
 _MAX_TEXT: Final = 256

@@ -5,7 +5,7 @@ They are checked before a command is logged, and again when it is applied.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

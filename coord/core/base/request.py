@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import Any, NamedTuple
 
 from coord.core.base.names import Name
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

@@ -6,7 +6,6 @@ restarts, and only under the task's current lease."""
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access
@@ -44,6 +43,7 @@ from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import Task
 from coord.pointers import POINTER_BYTES
+from coord.records import dataclass
 
 _WRITE_US: Final = 40
 _ROWS_A_STEP: Final = 4

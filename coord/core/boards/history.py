@@ -7,7 +7,7 @@ full history never refuses a write: it records the gap, and forks that need it a
 from __future__ import annotations
 
 from collections.abc import Callable, Container
-from dataclasses import dataclass, field
+from dataclasses import field
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -25,6 +25,7 @@ from coord.core.boards.store import (
 )
 from coord.core.tasks.boards import BoardConflict
 from coord.core.tasks.records import serial_of
+from coord.records import dataclass
 
 HISTORY_LEVEL: Final = 9
 OUTSIDE: Final = ""  # a writer that is not part of the workflow; every fork keeps its writes

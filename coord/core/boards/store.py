@@ -8,7 +8,6 @@ run that waits, so watches need not survive the end of a task, and a fork need n
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -19,6 +18,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import Value, size_of
 from coord.core.blobs.store import BlobStore
+from coord.records import dataclass
 
 BOARDS_LEVEL: Final = 8
 ALL_KEYS: Final = ""

@@ -5,7 +5,6 @@ budget of the entry. Later entries do the rest."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access
@@ -23,6 +22,7 @@ from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_tas
 from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.commands.shared import validate_lease
 from coord.core.tasks.records import serial_of
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sized
-from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -44,6 +43,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.state.tables import FlowTables
+from coord.records import dataclass
 
 _CLEARED_AT_ONCE: Final = 500
 _REMOVAL_US: Final = 15

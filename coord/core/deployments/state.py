@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from typing import Any, Final
 
 from coord.core.base.context import Context
@@ -19,6 +19,7 @@ from coord.core.scheduling.versions import VERSIONS_LEVEL, Versions, version_in
 from coord.core.state import State
 from coord.core.workflows.state.records import TERMINAL
 from coord.core.workflows.state.tables import FlowTables
+from coord.records import dataclass
 
 _MOVE_BYTES: Final = 500
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sized
-from dataclasses import dataclass
 from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -24,6 +23,7 @@ from coord.core.tasks.extensions import DISK, EXTENSIONS_LEVEL, MEMORY, Extensio
 from coord.core.tasks.transitions import arm
 from coord.core.workflows.lifecycle import transitions as workflows
 from coord.core.workflows.state.records import TERMINAL
+from coord.records import dataclass
 
 _MAX_BYTES: Final = 1 << 62
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import islice
 from typing import Final
 
@@ -42,6 +42,7 @@ from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.retention import has_payload
 from coord.core.tasks.spec import TaskSpec
+from coord.records import dataclass
 
 _FORK: Final = "task_fork"
 _REUSE: Final = "forked_approval"

@@ -13,7 +13,6 @@ from __future__ import annotations
 import json
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access
@@ -46,6 +45,7 @@ from coord.core.tasks.mail import MAILBOX, REPLY
 from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.versioning import offer_again
+from coord.records import dataclass
 
 _PARKED_KEY: Final = "parked\x1fparked;"
 _RESOLVED_KEY: Final = "resolved\x1fresolved;"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -20,6 +19,7 @@ from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
+from coord.records import dataclass
 
 ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Final
 
 from coord.core.kv.budget import RequestBudget
 from coord.core.kv.keys import Draft, KeyValue, interval
+from coord.records import dataclass
 
 
 class CompareResult(IntEnum):

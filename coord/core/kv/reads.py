@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from enum import IntEnum
 from heapq import merge
 from itertools import islice
@@ -14,6 +13,7 @@ from coord.core.kv import legacy
 from coord.core.kv.budget import RequestBudget
 from coord.core.kv.history import KvHistory
 from coord.core.kv.keys import Draft, KeyValue, Live, interval, validate_keys
+from coord.records import dataclass
 
 
 class SortOrder(IntEnum):

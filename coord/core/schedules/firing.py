@@ -5,7 +5,6 @@ So a repeated or outdated command, such as one from a former leader, is refused.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -21,6 +20,7 @@ from coord.core.schedules.records import MAX_TIME_MS, NEVER, Overlap, Problem, S
 from coord.core.schedules.runs import START_US, cancel_run, check_cancel, grants_of, start_run
 from coord.core.schedules.state import MISSED, SKIPPED, ScheduleTables, schedule_tables
 from coord.core.state import State
+from coord.records import dataclass
 
 MAX_DUE_TIMES: Final = 32  # in one command
 _MIN_RETRY_MS: Final = 1_000

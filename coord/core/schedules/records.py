@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from enum import IntEnum
 from functools import lru_cache
 from hashlib import blake2b
@@ -15,6 +15,7 @@ from coord.core.base.sizes import labels_size
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
+from coord.records import dataclass
 
 MAX_TIME_MS: Final = 250_000_000_000_000  # before the year 9900, so that calendars can hold it
 NEVER: Final = 1 << 62

@@ -5,7 +5,6 @@ Overrides have their own table, because the row of a key is evicted when the key
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -20,6 +19,7 @@ from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.needs import MAX_AMOUNT
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

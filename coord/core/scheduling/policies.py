@@ -14,7 +14,7 @@ busy meanwhile continues from the floor, so it cannot save up turns."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 from zlib import crc32
@@ -24,6 +24,7 @@ from coord.core.base.request import Labels
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.workers import Worker, number_label
 from coord.core.sessions.state import Session
+from coord.records import dataclass
 
 # ---- order
 

@@ -16,7 +16,6 @@ difference when the lease ends."""
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import IntEnum
 from heapq import nlargest, nsmallest
 from typing import Final
@@ -24,6 +23,7 @@ from typing import Final
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.records import dataclass
 
 STRIDE: Final = 1 << 32  # what a task raises an account by, at weight 1
 TASK: Final = 1_000  # so many milliseconds or tokens count as much as a task that is just counted

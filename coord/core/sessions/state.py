@@ -7,7 +7,7 @@ numbers set the order of release, which affects the replicated state, so they mu
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
@@ -19,6 +19,7 @@ from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.sizes import ITEM_BYTES, labels_size
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError, Table
 from coord.core.batch import Reply
+from coord.records import dataclass
 
 SESSION_TIMER: Final = 1  # ident: session id
 

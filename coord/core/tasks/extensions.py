@@ -10,7 +10,6 @@ The methods here change only these tables, so they can be called in the middle o
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.names import Name
@@ -18,6 +17,7 @@ from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
+from coord.records import dataclass
 
 EXTENSIONS_LEVEL: Final = 9
 EXTENDED_MS: Final = 14 * 86_400_000

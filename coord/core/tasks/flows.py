@@ -6,7 +6,6 @@ only its place in a workflow, and reports what happens to it."""
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -15,6 +14,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.table import Row
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
+from coord.records import dataclass
 
 MAP_ITEM_US: Final = 2  # the cost of one item for a map
 

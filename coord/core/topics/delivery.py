@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from coord.core.base.context import Context
@@ -31,6 +30,7 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce, rows_for
 from coord.core.topics.state import TopicTables
+from coord.records import dataclass
 
 # See coord.v1.AckKind.
 ACK: Final = 0

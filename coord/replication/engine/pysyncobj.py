@@ -15,7 +15,6 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 import pysyncobj.syncobj as library
@@ -25,6 +24,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
+from coord.records import dataclass
 from coord.replication.engine.log import EngineLog
 from coord.replication.entry_kinds import MEMBERS, NO_OP, REGULAR
 from coord.replication.errors import ApplyFailedError, EngineVersionError

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
+from coord.records import dataclass
 from coord.replication.engine.evicted import RecoveryBudget
 from coord.replication.raft.replica_ports import Boot
 from coord.replication.recovery import recover_log

@@ -6,9 +6,9 @@ import asyncio
 import random
 import ssl
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final, Protocol
 
+from coord.records import dataclass
 from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.handshake import Refusal, RefusedError
 

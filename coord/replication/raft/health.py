@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from coord.records import dataclass
 from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.port import DiskFault, Role

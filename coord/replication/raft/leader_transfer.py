@@ -6,8 +6,8 @@ for election at once. The transfer is complete when this node follows the target
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 
+from coord.records import dataclass
 from coord.replication.port import NotLeaderError, ReplicationError, Role
 from coord.replication.raft.health import Condition
 from coord.replication.raft.replica_context import ReplicaContext

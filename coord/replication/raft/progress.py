@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from coord.records import dataclass
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate
 from coord.replication.port import Role

@@ -19,9 +19,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
 from enum import Enum
 
+from coord.records import dataclass
 from coord.replication.background import IDLE, UNHURRIED
 from coord.replication.errors import DivergenceError
 from coord.replication.membership import Electorate

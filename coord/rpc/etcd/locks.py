@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -28,6 +27,7 @@ from coord.core.state import State
 from coord.pb import etcd_election_pb2 as election_pb
 from coord.pb import etcd_lock_pb2 as lock_pb
 from coord.pb import etcd_rpc_pb2 as pb
+from coord.records import dataclass
 from coord.replication.port import ReplicationError
 from coord.rpc.call import Call, Method
 from coord.rpc.etcd.streams import header_of

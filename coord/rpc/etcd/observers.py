@@ -6,11 +6,12 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from coord.core.base.request import Event
 from coord.core.kv.keys import KeyValue, validate_keys
 from coord.pb import etcd_election_pb2 as pb
+from coord.records import dataclass
 from coord.rpc.call import Call
 from coord.rpc.dispatcher import Dispatcher
 from coord.rpc.etcd.locks import ELECTION, READS_CONTENDERS, leader_of, leader_response

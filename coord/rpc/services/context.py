@@ -7,7 +7,7 @@ import hashlib
 import math
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -36,6 +36,7 @@ from coord.core.workflows.queries.lookahead import opened_by
 from coord.history.history import History
 from coord.pb.cluster_pb2 import NodeDiagnosis
 from coord.pointers import MARK
+from coord.records import dataclass
 from coord.replication.port import Replicator
 from coord.rpc.access import Rules
 from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call

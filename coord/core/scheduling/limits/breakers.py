@@ -9,12 +9,13 @@ Calls are counted in ten buckets that together cover the window, in whole number
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Final
 
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import UNBOUNDED
+from coord.records import dataclass
 
 BUCKETS: Final = 10
 

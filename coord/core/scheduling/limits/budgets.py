@@ -5,10 +5,10 @@ worker reports it. A task that reports nothing is charged what was reserved."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.table import Row
+from coord.records import dataclass
 
 _MOST: Final = 1 << 62  # rows hold 64 bits
 

@@ -6,10 +6,10 @@ second are exact. Time is cluster time: while that stands still, nothing is let 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.table import GivenRow, Row
+from coord.records import dataclass
 
 _BURST_MS: Final = 100  # the default burst is what comes together in this time
 _LATEST_MS: Final = 1 << 62  # rows hold 64 bits

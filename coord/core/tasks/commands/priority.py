@@ -4,7 +4,6 @@ Only its rank changes. It keeps its waiting time, its timers and its turn in an 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
@@ -22,6 +21,7 @@ from coord.core.tasks.records import Task
 from coord.core.tasks.states import READY
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
+from coord.records import dataclass
 
 PRIORITY_LEVEL: Final = 9
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -26,6 +25,7 @@ from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerK
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.tables import TaskTables
+from coord.records import dataclass
 
 _DECLARER_BYTES: Final = 300
 _TYPE_US: Final = 100

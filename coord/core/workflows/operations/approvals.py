@@ -13,7 +13,6 @@ is a node whose child workflow contains one."""
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access, Thing, Verb
@@ -63,6 +62,7 @@ from coord.core.workflows.state.records import (
     Workflow,
 )
 from coord.core.workflows.state.tables import FlowTables, find_workflow, flow_tables
+from coord.records import dataclass
 
 _HIDING_LEVEL: Final = 7  # from which on other nodes than approvals tell strangers nothing
 _EARLY_LEVEL: Final = 8  # from which on a decision that is too early has a refusal of its own

@@ -7,7 +7,7 @@ source."""
 from __future__ import annotations
 
 from collections.abc import Container
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -117,6 +117,7 @@ from coord.core.workflows.state.tables import (
     rows_of,
     version_of,
 )
+from coord.records import dataclass
 
 _MAX_COPIED: Final = 50_000
 """Nodes, results and items that one fork reads."""

@@ -7,7 +7,6 @@ A read-only survey of the whole tree comes first, so a resume is refused or acce
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -59,6 +58,7 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, Rows, find_workflow, flow_tables, rows_of
+from coord.records import dataclass
 
 _MAX_SURVEYED: Final = 100_000
 """Nodes and items of maps that one resume examines, in a workflow and all its children."""

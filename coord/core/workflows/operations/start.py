@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb
@@ -62,6 +62,7 @@ from coord.core.workflows.state.tables import (
     flow_tables,
     graph_of,
 )
+from coord.records import dataclass
 
 _JSON_BYTES_A_US: Final = 40
 

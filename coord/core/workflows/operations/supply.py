@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -16,6 +15,7 @@ from coord.core.state import State
 from coord.core.workflows.data.reading import MAX_READ_BYTES, end_wait
 from coord.core.workflows.operations.common import STEP_US
 from coord.core.workflows.state.tables import FlowTables
+from coord.records import dataclass
 
 _STEPS: Final = 32  # that the job gets, however busy the entry is
 _BYTES_A_US: Final = 40  # of JSON

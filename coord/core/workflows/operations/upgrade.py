@@ -9,7 +9,6 @@ do nodes that tasks have added, and the others take the free places."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import count, filterfalse, islice
 from typing import Final, NamedTuple
 
@@ -67,6 +66,7 @@ from coord.core.workflows.state.tables import (
     grow_graph,
     set_version,
 )
+from coord.records import dataclass
 
 
 @dataclass(slots=True)

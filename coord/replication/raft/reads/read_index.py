@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from coord.records import dataclass
 
 _CROWDED = 16
 _MOST_CROWDED = 18

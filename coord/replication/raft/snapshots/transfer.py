@@ -19,9 +19,9 @@ write or sync is different: it casts doubt on the disk, so the node has to stop.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any, Protocol
 
+from coord.records import dataclass
 from coord.replication.errors import FatalReplicaError
 from coord.replication.messages import Message
 from coord.replication.port import SnapshotSource
