@@ -7,16 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import inspect
 import os
 import re
 import shutil
 import socket
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Annotated, NoReturn
+from typing import Annotated, Any, NoReturn
 
 import typer
 
@@ -164,19 +165,50 @@ _DEFAULT_GC_THRESHOLDS = (700, 2_000)  # of different versions of Python
 _GC_THRESHOLD = 10_000
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Process:
-    """The settings of the process around the worker."""
+    """The options that `run` and `exec` share, and what follows from them."""
 
-    endpoints: str
-    processes: int
-    parent_pid: int
-    log_format: str
-    log_level: str
-    origin: Origin
-    metrics_listen: str = ""
-    debug: bool = False
-    has_default_slots: bool = False
+    slots: Slots = 1
+    label: Label = None
+    resource: Resource = None
+    endpoints: Endpoints = ""
+    credentials: Credentials = None
+    token: Token = field(default="", repr=False)
+    namespace: Namespace = ""
+    name: Name = ""
+    lease_ttl_ms: LeaseTtl = DEFAULT_LEASE_TTL_MS
+    drain_timeout_ms: Drain = DEFAULT_DRAIN_TIMEOUT_MS
+    connect_timeout_ms: Connect = _DEFAULT_CONNECT_TIMEOUT_MS
+    log_format: LogFormat = "console"
+    log_level: LogLevel = "info"
+    processes: Processes = 1
+    parent_pid: Parent = 0
+    metrics_listen: MetricsListen = ""
+    origin: Origin = field(init=False)
+    has_default_slots: bool = field(init=False)
+
+
+def _with_process(body: Callable[..., None]) -> Callable[..., None]:
+    """Replace the first parameter of a command with the options of a `Process`."""
+    shared = inspect.signature(Process, eval_str=True).parameters
+
+    def command(context: typer.Context, **values: Any) -> None:
+        process = Process(**{name: values.pop(name) for name in shared})
+        source = context.get_parameter_source("slots")
+        process.has_default_slots = source is not None and source.name == "DEFAULT"
+        process.origin, process.endpoints = _reach(
+            process.endpoints, process.credentials, process.token, process.namespace
+        )
+        _prepare(process)
+        body(process, **values)
+
+    first, *own = inspect.signature(body, eval_str=True).parameters.values()
+    parameters = [first.replace(name="context", annotation=typer.Context), *own, *shared.values()]
+    vars(command)["__signature__"] = inspect.Signature(parameters)
+    command.__annotations__ = {one.name: one.annotation for one in parameters}
+    command.__doc__ = body.__doc__
+    return command
 
 
 @app.callback()
@@ -184,9 +216,10 @@ def common_options(_version: Annotated[bool, version_of("agentnode")] = False) -
     """Run a worker that claims tasks and commits their results."""
 
 
-@app.command()
+@app.command("run")
+@_with_process
 def run(
-    context: typer.Context,
+    process: Process,
     module: Annotated[
         str,
         typer.Argument(
@@ -195,82 +228,41 @@ def run(
         ),
     ],
     queues: OwnQueues = "",
-    slots: Slots = 1,
-    label: Label = None,
-    resource: Resource = None,
-    endpoints: Endpoints = "",
-    credentials: Credentials = None,
-    token: Token = "",
-    namespace: Namespace = "",
-    name: Name = "",
-    lease_ttl_ms: LeaseTtl = DEFAULT_LEASE_TTL_MS,
-    drain_timeout_ms: Drain = DEFAULT_DRAIN_TIMEOUT_MS,
-    connect_timeout_ms: Connect = _DEFAULT_CONNECT_TIMEOUT_MS,
-    log_format: LogFormat = "console",
-    log_level: LogLevel = "info",
     restart_stuck_after: RestartStuck = 0,
-    processes: Processes = 1,
     reload: Reload = False,
     debug: Debug = False,
-    parent_pid: Parent = 0,
-    metrics_listen: MetricsListen = "",
 ) -> None:
     """Serve the handlers of a Python module."""
-    origin, endpoints = _reach(endpoints, credentials, token, namespace)
-    process = Process(
-        endpoints,
-        processes,
-        parent_pid,
-        log_format,
-        log_level,
-        origin,
-        metrics_listen,
-        debug,
-        _has_default_slots(context),
-    )
-    _prepare(process)
-    if debug and (reload or processes > 1):
+    if debug and (reload or process.processes > 1):
         _stop(
             EXIT_USAGE,
             "--debug cannot be combined with --reload or --processes, whose workers have no"
             " terminal for a debugger: remove one of the options",
         )
-    if reload and not parent_pid:
+    if reload and not process.parent_pid:
         folders = _source_folders(module)
         # Python knows outdated bytecode by the size of the source and the second of its change.
         # Quick edits may have both in common.
         os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
-        raise typer.Exit(asyncio.run(_supervise(name or _default_name(), process, folders)))
+        raise typer.Exit(asyncio.run(_supervise(process.name or _default_name(), process, folders)))
     folder = os.getcwd()  # the module may change the directory when it is loaded
     try:
         registry = load_registry(module)
     except LoadError as error:
         _stop(EXIT_USAGE, str(error))
-    config = _config(
-        queues or ",".join(registry.queues),
-        slots,
-        label,
-        resource,
-        name,
-        lease_ttl_ms,
-        drain_timeout_ms,
-        connect_timeout_ms,
-        restart_stuck_after,
-    )
+    config = _config(queues or ",".join(registry.queues), process, restart_stuck_after)
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
-    _serve(RegistryRunner(registry) if debug else runner, config, process)
+    _serve(RegistryRunner(registry) if debug else runner, config, process, debug=debug)
 
 
 @app.command("exec")
+@_with_process
 def exec_(
-    context: typer.Context,
+    process: Process,
     command: Annotated[
         list[str], typer.Argument(metavar="-- CMD ARGS", help="Command to run for each task")
     ],
     queues: Queues,
-    slots: Slots = 1,
-    label: Label = None,
-    resource: Resource = None,
     type_: Types = None,
     app_version: Annotated[
         str,
@@ -297,37 +289,10 @@ def exec_(
             "expires when the attempt ends; repeatable",
         ),
     ] = None,
-    endpoints: Endpoints = "",
-    credentials: Credentials = None,
-    token: Token = "",
-    namespace: Namespace = "",
-    name: Name = "",
-    lease_ttl_ms: LeaseTtl = DEFAULT_LEASE_TTL_MS,
-    drain_timeout_ms: Drain = DEFAULT_DRAIN_TIMEOUT_MS,
-    connect_timeout_ms: Connect = _DEFAULT_CONNECT_TIMEOUT_MS,
-    log_format: LogFormat = "console",
-    log_level: LogLevel = "info",
-    processes: Processes = 1,
-    parent_pid: Parent = 0,
-    metrics_listen: MetricsListen = "",
 ) -> None:
     """Run a command for each task, with the task as JSON on stdin and the result as JSON on
     stdout."""
-    origin, endpoints = _reach(endpoints, credentials, token, namespace)
-    process = Process(
-        endpoints,
-        processes,
-        parent_pid,
-        log_format,
-        log_level,
-        origin,
-        metrics_listen,
-        has_default_slots=_has_default_slots(context),
-    )
-    config = _config(
-        queues, slots, label, resource, name, lease_ttl_ms, drain_timeout_ms, connect_timeout_ms
-    )
-    _prepare(process)
+    config = _config(queues, process)
     if shutil.which(command[0]) is None:
         _stop(EXIT_USAGE, f"command not found: {command[0]!r}")
     runner = ExecRunner(
@@ -339,11 +304,6 @@ def exec_(
         version=app_version,
     )
     _serve(runner, config, process)
-
-
-def _has_default_slots(context: typer.Context) -> bool:
-    source = context.get_parameter_source("slots")
-    return source is not None and source.name == "DEFAULT"
 
 
 def _reach(
@@ -360,27 +320,17 @@ def _reach(
     return origin, endpoints or DEFAULT_ENDPOINTS
 
 
-def _config(
-    queues: str,
-    slots: int,
-    label: list[str] | None,
-    resource: list[str] | None,
-    name: str,
-    lease_ttl_ms: int,
-    drain_timeout_ms: int,
-    connect_timeout_ms: int,
-    restart_stuck_after_ms: int = 0,
-) -> WorkerConfig:
+def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> WorkerConfig:
     try:
         return WorkerConfig(
             queues=tuple(queue.strip() for queue in queues.split(",")),
-            slots=slots,
-            name=name or _default_name(),
-            labels=_pairs("label", label or []),
-            resources=_resources(resource or []),
-            lease_ttl_ms=lease_ttl_ms,
-            drain_timeout_ms=drain_timeout_ms,
-            connect_timeout_ms=connect_timeout_ms,
+            slots=process.slots,
+            name=process.name or _default_name(),
+            labels=_pairs("label", process.label or []),
+            resources=_resources(process.resource or []),
+            lease_ttl_ms=process.lease_ttl_ms,
+            drain_timeout_ms=process.drain_timeout_ms,
+            connect_timeout_ms=process.connect_timeout_ms,
             restart_stuck_after_ms=restart_stuck_after_ms,
         )
     except ValueError as error:
@@ -463,7 +413,7 @@ def _collect_less_often() -> None:
         gc.set_threshold(_GC_THRESHOLD, *older)
 
 
-def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
+def _serve(runner: Runner, config: WorkerConfig, process: Process, *, debug: bool = False) -> None:
     if process.processes > 1:
         raise typer.Exit(asyncio.run(_supervise(config.name, process)))
     on_start = _serve_metrics(config, process)
@@ -481,7 +431,7 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
                     process.endpoints,
                     parent_pid=process.parent_pid,
                     keeps_apart=True,
-                    debug=process.debug,
+                    debug=debug,
                     suggests_slots=process.has_default_slots,
                     on_start=on_start,
                     restart=_restart,

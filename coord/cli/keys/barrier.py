@@ -6,11 +6,10 @@ from dataclasses import asdict
 from typing import Annotated
 
 from coord.cli.keys.grants import (
-    ALL_NAMES,
     LONGEST_WAIT_MS,
     Name,
     Prefix,
-    lock_json,
+    show_names,
     waiting_text,
 )
 from coord.cli.remote import Remote, group, remote
@@ -51,12 +50,8 @@ async def wait(
 async def list_barriers(cli: Remote, prefix: Prefix = "") -> None:
     """List the barriers at which parties are waiting."""
     async with cli.client() as client:
-        found = await client.barriers.list(prefix, ALL_NAMES)
-    if cli.out.is_json:
-        cli.out.json({"barriers": [lock_json(one) for one in found]})
-        return
-    cli.out.table(
-        ("barrier", "arrived", "parties", "waiting"),
-        [(one.name, one.waiter_count, one.limit, waiting_text(one)) for one in found],
-        "no barriers are in use",
+        found = await client.barriers.list(prefix)
+    columns = ("barrier", "arrived", "parties", "waiting")
+    show_names(
+        cli, "barriers", found, columns, lambda x: [x.waiter_count, x.limit, waiting_text(x)]
     )

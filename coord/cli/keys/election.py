@@ -8,7 +8,6 @@ import typer
 
 from coord.cli.exits import CommandError
 from coord.cli.keys.grants import (
-    ALL_NAMES,
     DEFAULT_TTL_MS,
     LONGEST_WAIT_MS,
     Command,
@@ -20,7 +19,7 @@ from coord.cli.keys.grants import (
     force_release,
     holder_json,
     keep,
-    lock_json,
+    show_names,
     this_process,
     value_text,
 )
@@ -98,12 +97,8 @@ def _show(cli: Remote, name: str, found: LockHolder | None) -> None:
 async def list_elections(cli: Remote, prefix: Prefix = "") -> None:
     """List the elections that have a leader."""
     async with cli.client() as client:
-        found = await client.elections.list(prefix, ALL_NAMES)
-    if cli.out.is_json:
-        cli.out.json({"elections": [lock_json(one) for one in found]})
-        return
-    cli.out.table(
-        ("election", "leader", "token", "candidates"),
-        [(one.name, one.holder, one.fencing_token, one.waiter_count) for one in found],
-        "no elections are in use",
+        found = await client.elections.list(prefix)
+    columns = ("election", "leader", "token", "candidates")
+    show_names(
+        cli, "elections", found, columns, lambda x: [x.holder, x.fencing_token, x.waiter_count]
     )

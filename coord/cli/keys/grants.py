@@ -6,7 +6,7 @@ import asyncio
 import os
 import signal
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
 from typing import Annotated, Any
@@ -23,7 +23,6 @@ Name = Annotated[str, typer.Argument(metavar="NAME")]
 # This is practically for ever, and the most that the store allows.
 LONGEST_WAIT_MS = 86_400_000
 WAITERS_SHOWN = 10
-ALL_NAMES = 1_000_000
 DEFAULT_TTL_MS = 15_000
 
 Command = Annotated[
@@ -163,6 +162,20 @@ def show_holders(cli: Remote, holders: Sequence[LockHolder], last: str, empty: s
         ],
         empty,
     )
+
+
+def show_names(
+    cli: Remote,
+    kinds: str,
+    found: Sequence[LockInfo],
+    columns: Sequence[str],
+    cells: Callable[[LockInfo], Sequence[object]],
+) -> None:
+    """Print a listing. `cells` returns the columns after the name."""
+    if cli.out.is_json:
+        cli.out.json({kinds: [lock_json(one) for one in found]})
+    else:
+        cli.out.table(columns, [(one.name, *cells(one)) for one in found], f"no {kinds} are in use")
 
 
 def lock_json(lock: LockInfo) -> dict[str, Any]:

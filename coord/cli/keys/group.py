@@ -7,7 +7,6 @@ from typing import Annotated
 import typer
 
 from coord.cli.keys.grants import (
-    ALL_NAMES,
     DEFAULT_TTL_MS,
     Command,
     Name,
@@ -18,8 +17,8 @@ from coord.cli.keys.grants import (
     force_release,
     holder_json,
     keep,
-    lock_json,
     show_holders,
+    show_names,
     this_process,
 )
 from coord.cli.remote import Remote, group, remote
@@ -81,12 +80,6 @@ def _show(cli: Remote, name: str, found: tuple[LockHolder, ...]) -> None:
 async def list_groups(cli: Remote, prefix: Prefix = "") -> None:
     """List the groups that have members."""
     async with cli.client() as client:
-        found = await client.groups.list(prefix, ALL_NAMES)
-    if cli.out.is_json:
-        cli.out.json({"groups": [lock_json(one) for one in found]})
-        return
-    cli.out.table(
-        ("group", "members"),
-        [(one.name, one.holder_count) for one in found],
-        "no groups are in use",
-    )
+        found = await client.groups.list(prefix)
+    columns = ("group", "members")
+    show_names(cli, "groups", found, columns, lambda x: [x.holder_count])

@@ -13,7 +13,6 @@ import typer
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.keys.grants import (
-    ALL_NAMES,
     DEFAULT_TTL_MS,
     LONGEST_WAIT_MS,
     WAITERS_SHOWN,
@@ -39,7 +38,6 @@ from coord.terminal.text import counted
 
 app = group("lock", "Locks with fencing tokens.")
 
-MOST_WAITERS = 10_000  # the most that one lock can have
 _SEPARATOR = "\0"  # no real argument can contain it
 
 
@@ -130,7 +128,7 @@ async def get(
     async with cli.client() as client:
         lock = await client.locks.get(name, stale=allowed)
         if lock is not None and cli.out.is_json and lock.waiter_count > len(lock.waiters):
-            waiters = await client.locks.waiters(name, MOST_WAITERS, stale=allowed)
+            waiters = await client.locks.waiters(name, stale=allowed)
             lock = replace(lock, waiters=tuple(waiters))
     show_age(allowed)
     if lock is None:
@@ -162,7 +160,7 @@ async def list_locks(
     """List the locks that are held or have waiters."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        locks = await client.locks.list(prefix, ALL_NAMES, stale=allowed)
+        locks = await client.locks.list(prefix, stale=allowed)
     show_age(allowed)
     if cli.out.is_json:
         cli.out.json({"locks": [lock_json(lock) for lock in locks], **age_json(allowed)})

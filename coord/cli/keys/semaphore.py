@@ -8,7 +8,6 @@ import typer
 
 from coord.cli.exits import CommandError
 from coord.cli.keys.grants import (
-    ALL_NAMES,
     DEFAULT_TTL_MS,
     LONGEST_WAIT_MS,
     Command,
@@ -21,9 +20,11 @@ from coord.cli.keys.grants import (
     keep,
     lock_json,
     show_holders,
+    show_names,
     this_process,
     waiting_text,
 )
+from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.terminal.options import whole
 
@@ -70,18 +71,16 @@ async def get(cli: Remote, name: Name) -> None:
     used = f"{found.permits_used} of {found.limit}"
     cli.out.facts({"semaphore": name, "permits in use": used, "waiting": waiting_text(found)})
     show_holders(cli, found.holders, "permits")
+    if found.holder_count > len(found.holders):
+        note(f"showing the first {len(found.holders)} of {found.holder_count:,} holders")
 
 
 @remote(app, "list")
 async def list_semaphores(cli: Remote, prefix: Prefix = "") -> None:
     """List the semaphores that have holders or waiters."""
     async with cli.client() as client:
-        found = await client.semaphores.list(prefix, ALL_NAMES)
-    if cli.out.is_json:
-        cli.out.json({"semaphores": [lock_json(one) for one in found]})
-        return
-    cli.out.table(
-        ("semaphore", "in use", "limit", "waiting"),
-        [(one.name, one.permits_used, one.limit, one.waiter_count) for one in found],
-        "no semaphores are in use",
+        found = await client.semaphores.list(prefix)
+    columns = ("semaphore", "in use", "limit", "waiting")
+    show_names(
+        cli, "semaphores", found, columns, lambda x: [x.permits_used, x.limit, x.waiter_count]
     )

@@ -16,7 +16,6 @@ from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo
 from coord.client.transport.errors import UnimplementedError
 from coord.terminal.text import duration
 
-ALL_WORKERS = 1_000_000
 MAX_SHOWN = 5
 OF_SESSION = ("locks_held", "ttl_ms", "remaining_ms", "opened_unix_ms")
 
@@ -50,7 +49,7 @@ async def list_workers(
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         offers = await _offers(client, allowed)
-        sessions = await client.sessions.list(kind="worker", limit=ALL_WORKERS, stale=allowed)
+        sessions = await client.sessions.list(kind="worker", stale=allowed)
     known = {one.session_id: one for one in sessions}
     # Clients of another kind are workers too once they have declared an offer.
     found = {**{one.session_id: undeclared(one) for one in sessions}, **offers}

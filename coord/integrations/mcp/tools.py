@@ -289,7 +289,8 @@ class _Tools:
         except NotFoundError as error:
             return await self._purged(id, kind, error)
         nodes = [{"node": one.node, "reason": _short(one.reason)} for one in found.nodes[:_LISTED]]
-        return {"id": id, "state": str(found.state), "summary": found.summary, "nodes": nodes}
+        shown = {"nodes": nodes, "truncated": len(found.nodes) > _LISTED}
+        return {"id": id, "state": str(found.state), "summary": found.summary, **shown}
 
     async def _explain_task(self, task_id: str) -> Json:
         found = await self._client.tasks.explain(task_id)
