@@ -114,7 +114,7 @@ def _values() -> str:
         kind = getattr(coord.client, name)
         if not inspect.isclass(kind) or issubclass(kind, errors.CoordError):
             continue
-        if kind in SERVICES.values():
+        if kind in SERVICES.values() or kind.__name__ != name:  # the latter is an alias
             continue
         lines += [f"### `{name}`", "", _text(inspect.getdoc(kind)), "", _code(_fields(kind)), ""]
     return "\n".join(lines)

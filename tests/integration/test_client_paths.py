@@ -9,6 +9,7 @@ import asyncio
 import inspect
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -67,7 +68,9 @@ async def three_nodes(directory: Path) -> AsyncIterator[Cluster]:
 
 @asynccontextmanager
 async def face_of(node: Node, *, blocking: bool) -> AsyncIterator[Face]:
-    made = (sync.Client if blocking else Client)(node.config.listen, timeout_ms=15_000)
+    made = (sync.Client if blocking else Client)(
+        node.config.listen, timeout_ms=timedelta(seconds=15)
+    )
     face = Face(made)
     try:
         yield face
@@ -111,6 +114,7 @@ async def test_every_method_through_every_path(
             monkeypatch.setattr(Discovery, "pick", lambda self, at=address: self.connection(at))
             monkeypatch.setattr(channel, "MAX_CALL_BYTES", 256 * 1024 if streams else -1)
             async with face_of(node, blocking=blocking) as face:
+                face.uses_timedeltas = streams
                 await call_everything(face, cluster)
                 await read_stale(face, cluster)
 

@@ -9,6 +9,7 @@ import itertools
 import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -46,10 +47,13 @@ class Face:
     def __init__(self, client: Any) -> None:
         self.client = client
         self.blocking = isinstance(client, sync.Client)
+        self.uses_timedeltas = False
 
     async def call(self, name: str, *args: Any, **kwargs: Any) -> Any:
         part, _, method = name.rpartition(".")
         owner = getattr(self.client, part) if part else self.client
+        if self.uses_timedeltas:
+            args, kwargs = _with_timedeltas(getattr(owner, method), args, kwargs)
         if self.blocking:
             return await asyncio.to_thread(lambda: _whole(getattr(owner, method)(*args, **kwargs)))
         found = getattr(owner, method)(*args, **kwargs)
@@ -78,6 +82,17 @@ class Face:
         task = await self.claimed()
         await self.call("tasks.fail", task, "no", retryable=False)
         return task.queue, task.task_id
+
+
+def _with_timedeltas(method: Any, args: Any, kwargs: Any) -> tuple[Any, Any]:
+    """Return the arguments of a call with each duration as a timedelta, including the defaults."""
+    bound = inspect.signature(method).bind(*args, **kwargs)
+    bound.apply_defaults()
+    for name, value in bound.arguments.items():
+        ms = 15_000 if name == "timeout_ms" and value is None else value
+        if name.endswith("_ms") and "unix" not in name and isinstance(ms, int):
+            bound.arguments[name] = timedelta(milliseconds=ms)
+    return bound.args, bound.kwargs
 
 
 def _whole(found: Any) -> Any:

@@ -439,7 +439,7 @@ def test_workers(cli: Cli) -> None:
     (found,) = cli("worker", "list", "-o", "json").json["workers"]
     assert (found["name"], found["queues"], found["labels"]) == ("w1", ["a", "b"], {"gpu": "1"})
     assert "gpu=1" in cli("worker", "list").out
-    wanted = {"kind": "worker", "limit": 1_000_000, "stale": None}
+    wanted = {"kind": "worker", "stale": None}
     assert ("sessions.list", (), wanted) in cli.client.calls
 
 

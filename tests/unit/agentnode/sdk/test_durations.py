@@ -8,9 +8,10 @@ import pytest
 
 from agentnode import Agent, Rate, Registry, Retry, WorkerConfig, approve, delay, wait_for
 from agentnode.base.durations import to_ms, to_permille
-from coord.client import Breaker, Budget, DeadlineError, TaskOptions
+from coord.client import Breaker, Budget, DeadlineError, TaskOptions, TaskSpec
 from coord.client.tasks.convert import spec_message, task_message
 from coord.testing import LocalCluster
+from coord.workflow.builder import WorkflowBuilder
 
 MINUTE = timedelta(minutes=1)
 DURATIONS = [
@@ -36,6 +37,7 @@ def test_a_float_that_is_no_fraction_is_refused(share):
 )
 def test_task_options(name, given, meant):
     assert task_message("q", b"", {name: given}) == task_message("q", b"", {name: meant})
+    assert spec_message(TaskSpec("q", **{name: given})) == task_message("q", b"", {name: meant})
     function = Agent().task(name="f", affinity_key="a")(lambda: None)
     message = spec_message(function.options(**{name: given}).spec())
     assert getattr(message.needs if "affinity" in name else message, name) == meant
@@ -54,7 +56,9 @@ def test_policies_and_settings():
     assert Rate(5, MINUTE) == Rate(5, 60_000)
     assert Budget(5, MINUTE) == Budget(5, 60_000)
     assert Breaker(0.5, 3, MINUTE, MINUTE) == Breaker(500, 3, 60_000, 60_000)
-    assert WorkerConfig(("q",), lease_ttl_ms=MINUTE).lease_ttl_ms == 60_000
+    for name in WorkerConfig.__annotations__:
+        if name.endswith("_ms"):
+            assert getattr(WorkerConfig(("q",), **{name: MINUTE}), name) == 60_000
     registry = Registry()
     registry.task("f", timeout_ms=MINUTE)(lambda: None)
     assert [handler.timeout_ms for handler in registry] == [60_000]
@@ -76,6 +80,26 @@ def test_workflows():
         return flow.definition.digest
 
     assert digest(MINUTE, 0.05) == digest(60_000, 50) != digest(60_000, 5)
+
+
+def test_the_workflow_builder():
+    def digest(time):
+        flow = WorkflowBuilder("flow", deadline_ms=10 * time)
+        ends = flow.sleep("nap", time), flow.wait("go", "go", timeout_ms=time)
+        asked = flow.approve("ok", timeout_ms=time).after(*ends)
+        task = flow.task("task", queue="q", delay_ms=time).when(asked.facts["approved"])
+        task.compensate(queue="q", attempt_timeout_ms=time)
+        flow.on_exit(queue="q", total_timeout_ms=time)
+        return flow.build().digest
+
+    assert digest(MINUTE) == digest(60_000)
+
+
+async def test_the_test_cluster(cluster):
+    before = cluster.now
+    await cluster.advance(MINUTE)
+    await cluster.lose_leader(MINUTE)
+    assert 2 * MINUTE <= cluster.now - before < 3 * MINUTE
 
 
 async def test_handles():
