@@ -25,6 +25,7 @@ from coord.backup.series import Series
 from coord.codec.backups import BackupKind
 from coord.codec.commands import decode
 from coord.core.backups.state import BACKUPS_LEVEL, backups_of
+from coord.durations import backoff
 from coord.history.copier import COPY_LEVEL
 from coord.node.config import ServerConfig
 from coord.pb import backup_pb2 as pb
@@ -196,7 +197,7 @@ class BackupSchedule:
         accepted(await self._backend.proposer.submit(kind, raw, decode(kind, raw)))
 
     def _failed(self, why: str) -> None:
-        wait_ms = min(_FIRST_RETRY_MS << min(self._failures, 6), self._config.backup_interval_ms)
+        wait_ms = backoff(_FIRST_RETRY_MS, self._config.backup_interval_ms, min(self._failures, 6))
         self._failures += 1
         self._retry_at = asyncio.get_running_loop().time() + wait_ms / 1000
         self._report(why)

@@ -15,6 +15,7 @@ PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
 # Any room may import these.
 SHARED = (
+    "coord.durations",
     "coord.escapes",
     "coord.pb",
     "coord.pointers",
@@ -37,6 +38,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.records": (),
     "coord.task_options": (),
     "coord.textfiles": (),
+    "coord.durations": (),
     "coord.escapes": (),
     # Certificates, tokens and passwords.
     "coord.security": (),
