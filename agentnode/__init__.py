@@ -12,8 +12,11 @@ else:
 
     def _load() -> None:
         """Import all public names together, so that no later use stalls an event loop."""
+        from coord.embedded.spawning import preload_for_script
         from coord.terminal.imports import collector_paused
 
+        if "__all__" not in globals():
+            preload_for_script()
         with collector_paused():
             import agentnode.exports as public
         for name in ("__all__", *public.__all__):

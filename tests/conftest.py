@@ -16,7 +16,7 @@ from coord.runtime.gc import building
 from coord.terminal.interrupts import take_interrupts
 
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
-for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
+for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE", "COORD_DIR"):
     os.environ.pop(variable, None)  # of whoever runs the tests
 # Every node and worker would read the metadata of all installed packages, in search of plugins.
 os.environ["PYDANTIC_DISABLE_PLUGINS"] = "__all__"

@@ -2,7 +2,7 @@
 
 import sys
 
-from agentnode import Agent, TaskContext
+from agentnode import Agent, Context
 
 agent = Agent()
 
@@ -12,7 +12,7 @@ async def double(number: int) -> int:
 
 
 @agent.task()
-async def work(ctx: TaskContext, number: int) -> int:
+async def work(ctx: Context, number: int) -> int:
     for _ in range(3):
         number = await ctx.step(double, number)
     return number

@@ -9,18 +9,17 @@ that node is still starting.
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
 import subprocess
 import sys
 import time
 from io import FileIO
-from pathlib import Path
 from typing import Final
 
 from coord.embedded.directory import CONTROL, LOCK, LOG, Directory
 from coord.embedded.owners import closed_on_fork, try_lock
 from coord.embedded.sockets import short_path
+from coord.embedded.spawning import NodeProcess, take_preloaded
 
 READY: Final = "ready"
 
@@ -38,6 +37,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
     while time.monotonic() < deadline_s:
         if not directory.is_in_place():
             raise directory.error("it was deleted or moved while in use; restart the program")
+        preloaded = take_preloaded()
         with contextlib.ExitStack() as on_failure:
             link = on_failure.enter_context(closed_on_fork(socket.socket(socket.AF_UNIX)))
             link.settimeout(_START_TIMEOUT_S)
@@ -46,7 +46,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
             with contextlib.suppress(
                 ConnectionError, FileNotFoundError, BlockingIOError, TimeoutError
             ):
-                node = _dial(directory, link)
+                node = _dial(directory, link, preloaded)
                 answer = _read_line(link)
             if answer == READY:
                 link.settimeout(None)
@@ -54,7 +54,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
                 return link, node
         if node is not None:
             _end(node)
-            if not answer and directory.is_in_place():
+            if not answer and preloaded is None and directory.is_in_place():
                 answer = f"its node exited with code {node.returncode}; see {directory.path / LOG}"
         if answer:
             raise directory.error(answer)
@@ -65,10 +65,12 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
     )
 
 
-def _dial(directory: Directory, link: socket.socket) -> Node | None:
+def _dial(directory: Directory, link: socket.socket, preloaded: NodeProcess | None) -> Node | None:
     address = str(short_path(directory.path / CONTROL))
     with closed_on_fork(FileIO(directory.path / LOCK, "a")) as lock:
         if not try_lock(lock):
+            if preloaded is not None:
+                preloaded.discard()
             link.connect(address)
             return None
         for stale in directory.path.glob("*.sock"):
@@ -78,42 +80,17 @@ def _dial(directory: Directory, link: socket.socket) -> Node | None:
             (directory.path / CONTROL).chmod(0o600)
             listener.listen(socket.SOMAXCONN)
             link.connect(address)
-            return _spawn(directory, lock.fileno(), listener.fileno())
+            return _spawn(directory, preloaded, lock.fileno(), listener.fileno())
 
 
-def _spawn(directory: Directory, *handles: int) -> Node:
-    import fcntl  # not available on Windows
-
-    with contextlib.ExitStack() as stack:
-        log = stack.enter_context(FileIO(directory.path / LOG, "a"))
-        # If this process has closed its standard streams, the handles may have their numbers.
-        fds = [fcntl.fcntl(one, fcntl.F_DUPFD_CLOEXEC, 3) for one in handles]
-        for fd in fds:
-            stack.callback(os.close, fd)
+def _spawn(directory: Directory, node: NodeProcess | None, lock: int, listener: int) -> Node:
+    with FileIO(directory.path / LOG, "a") as log:
         try:
-            return subprocess.Popen(
-                [sys.executable, "-P", "-m", "coord.node.embedded", *map(str, fds), directory.path],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                pass_fds=fds,
-                env=_environment(),
-                umask=0o077,
-                start_new_session=True,  # out of reach of Ctrl-C and of a closing terminal
-            )
+            node = node or NodeProcess(log.fileno())
         except OSError as error:
             raise directory.error(f"cannot run {sys.executable!r}: {error.strerror}") from None
-
-
-def _environment() -> dict[str, str]:
-    """Return an environment in which the node imports the same packages as this process."""
-    root = str(Path(__file__).parents[2])
-    paths = [os.path.abspath(path) for path in sys.path if path]
-    # Entries before the standard library are the application's, and could shadow any module.
-    library = os.path.dirname(os.__file__)
-    first = paths.index(library) if library in paths else 0
-    own = [] if root in paths[first:] else [root]
-    return {**os.environ, "PYTHONPATH": os.pathsep.join([*own, *paths[first:], *paths[:first]])}
+        node.assign(directory.path, lock, listener, log.fileno())
+    return node.process
 
 
 def _read_line(link: socket.socket) -> str:

@@ -104,11 +104,12 @@ class EmbeddedNode:
         ScheduledGc().start()
 
     async def _catch_up(self, launched_ms: int) -> None:
-        """Add the time during which the store was stopped to cluster time. The startup itself does
-        not count: after a crash, live workers could not renew their leases during it."""
+        """Add the time during which the store was stopped to cluster time. If clients have survived
+        a crash, the startup does not count, because they could not renew their leases during it."""
         server = self._server
-        stopped_ms = max(0, launched_ms - server.state_machine.state.wall_ms)
-        server.clock.skip(stopped_ms)
+        state = server.state_machine.state
+        until_ms = launched_ms if len(state.sessions) else time.time_ns() // 1_000_000
+        server.clock.skip(max(0, until_ms - state.wall_ms))
         self._has_caught_up = True
         await self._close(0, "")  # no such session exists; the entry applies the new time
 
@@ -128,9 +129,10 @@ class EmbeddedNode:
             )
 
     async def stop(self) -> None:
-        """Close the files. No user is left, so calls need no grace period."""
+        """Close the files. The gRPC server ends with the process: stopping it would make a
+        client with an open connection print a GOAWAY message."""
         await self.close_dead_sessions()
         self._wiping.cancel()
         self._server.refuse_calls()
-        await self._server.stop(0)
+        await self._server.history.stop()
         await self._replicator.stop()

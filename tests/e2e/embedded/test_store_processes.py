@@ -7,9 +7,11 @@ import os
 import signal
 from pathlib import Path
 
+import psutil
 import pytest
 
 from coord.client import Client, TaskSpec, TaskState
+from coord.embedded.spawning import hosts_agent
 from coord.embedded.store import StoreError, close_stores, use_store
 from tests.support.stores import Site, line_of, until_ended
 from tests.support.waiting import eventually
@@ -126,3 +128,47 @@ def test_a_node_that_cannot_start_is_reported(site: Site) -> None:
     site.patch_nodes("import os; os._exit(3)")
     with pytest.raises(StoreError, match=r"exited with code 3; see .*node\.log"), use_store():
         pass
+
+
+SCRIPT = """
+from agentnode import Agent
+app = Agent()
+
+@app.task()
+async def answer() -> int:
+    return 42
+
+print("imported", flush=True)
+if input() != "unused":
+    print(app.run(answer))
+"""
+
+
+def test_only_a_script_that_hosts_its_agent_preloads_a_node() -> None:
+    assert hosts_agent(SCRIPT.encode())
+    assert not hosts_agent(SCRIPT.replace("app.run", "asyncio.run").encode())
+
+
+@pytest.mark.parametrize(
+    "fate",
+    [
+        pytest.param("used", marks=pytest.mark.slow),
+        pytest.param("unused", marks=pytest.mark.long),
+        pytest.param("ended", marks=pytest.mark.long),
+    ],
+)
+async def test_a_preloaded_node(site: Site, capfd: pytest.CaptureFixture[str], fate: str) -> None:
+    site.path.with_name("app.py").write_text(SCRIPT)
+    script = site.python("app.py")
+    line_of(script)
+    (node,) = psutil.Process(script.pid).children()
+    if fate == "ended":
+        node.kill()
+    printed, _ = script.communicate(fate)
+    await until_ended(node)
+    assert capfd.readouterr().err == ""
+    if fate == "unused":
+        assert not site.path.exists()
+    else:
+        assert printed == "42\n"
+        assert (int((site.path / "node.lock").read_text()) == node.pid) == (fate == "used")

@@ -1,0 +1,102 @@
+"""Starts node processes. A new one imports its code, and then waits to be given a store.
+
+Those imports take as long as the SDK's. If a script is about to use the store, the SDK therefore
+starts a process first, so that both load concurrently. After a wrong guess, that process exits
+without having touched a file.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import os
+import re
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+from coord.embedded.directory import CONTROL, chosen_directory
+from coord.embedded.owners import closed_on_fork
+
+_CLUSTER_VARIABLES: Final = ("COORD_ENDPOINTS", "COORD_TOKEN", "COORD_CREDENTIALS")
+_MAX_SOURCE_BYTES: Final = 1024 * 1024
+
+
+class NodeProcess:
+    """A node process without a store. `output` receives errors until it has one. Raises OSError."""
+
+    def __init__(self, output: int = subprocess.DEVNULL) -> None:
+        ours, theirs = map(closed_on_fork, socket.socketpair())
+        self._socket = ours
+        with theirs:
+            self.process = subprocess.Popen(
+                [sys.executable, "-P", "-m", "coord.node.embedded"],
+                stdin=theirs.fileno(),
+                stdout=output,
+                stderr=output,
+                env=_environment(),
+                umask=0o077,
+                start_new_session=True,  # out of reach of Ctrl-C and of a closing terminal
+            )
+
+    def assign(self, directory: Path, lock: int, listener: int, log: int) -> None:
+        """Pass a store's open files to the process. If it has exited, they are simply closed."""
+        with self._socket, contextlib.suppress(ConnectionError):
+            socket.send_fds(self._socket, [os.fsencode(directory)], [lock, listener, log])
+
+    def discard(self) -> None:
+        self._socket.close()
+        self.process.kill()
+        self.process.wait()
+
+
+_preloaded: dict[int, NodeProcess] = {}  # by the parent's ID, so that forked children ignore it
+
+
+def preload_for_script() -> None:
+    """Start a node process if the main script calls `run` or `serve` on an agent of its own, the
+    environment names no cluster, and the store is not running."""
+    script = getattr(sys.modules.get("__main__"), "__file__", None)
+    if not script or _preloaded or sys.platform == "win32" or not os.path.isfile(script):
+        return
+    if any(map(os.environ.get, _CLUSTER_VARIABLES)):
+        return
+    with contextlib.suppress(OSError), open(script, "rb") as file:
+        if (
+            hosts_agent(file.read(_MAX_SOURCE_BYTES))
+            and not (chosen_directory() / CONTROL).exists()
+        ):
+            _preloaded[os.getpid()] = NodeProcess()
+
+
+def hosts_agent(source: bytes) -> bool:
+    names = re.findall(rb"(?m)^(\w+) *= *(?:agentnode\.)?Agent\(", source)
+    return any(name + call in source for name in names for call in (b".run(", b".serve("))
+
+
+def take_preloaded() -> NodeProcess | None:
+    """Return the preloaded process, once. It may have exited in the meantime."""
+    return _preloaded.pop(os.getpid(), None)
+
+
+@atexit.register
+def _discard_preloaded() -> None:
+    if (unused := take_preloaded()) is not None:
+        unused.discard()
+
+
+def _environment() -> dict[str, str]:
+    """Return an environment in which the node imports the same packages as this process."""
+    root = str(Path(__file__).parents[2])
+    paths = [os.path.abspath(path) for path in sys.path if path]
+    # Entries before the standard library are the application's, and could shadow any module.
+    library = os.path.dirname(os.__file__)
+    first = paths.index(library) if library in paths else 0
+    own = [] if root in paths[first:] else [root]
+    return {
+        "MALLOC_ARENA_MAX": "1",  # glibc would reserve memory for each thread
+        **os.environ,
+        "PYTHONPATH": os.pathsep.join([*own, *paths[first:], *paths[:first]]),
+    }
