@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import Annotated, Any, Concatenate, ParamSpec
+from typing import Annotated, Any, Concatenate, ParamSpec, TypeVar
 
 import typer
 
 from coord.cli.common import COMMON, DEFAULT_ENDPOINTS, Common
 from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goes with output_of
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError
-from coord.cli.output import Format, Output
+from coord.cli.output import Format, Output, note
 from coord.cli.values import is_endpoint, text_argument
 from coord.client import Client
 from coord.client.transport.errors import CoordError, NoLeaderError, TooStaleError, UnavailableError
@@ -54,6 +54,20 @@ class Remote:
         self.timeout_ms = common.timeout_ms or DEFAULT_TIMEOUT_MS
         self.given_namespace = common.namespace
         self.timeout_is_given = common.timeout_ms is not None
+        self.cut_note = ""  # printed after the output
+
+    def cut(self, found: list[T], limit: int, cursor: Callable[[T], str] | None = None) -> list[T]:
+        """Return `limit` rows of a listing that asked for one more, and note whether it got more.
+        `cursor` returns the option that continues after a row."""
+        if len(found) > limit:
+            remedy = f"use {cursor(found[limit - 1])}" if cursor else "raise --limit"
+            self.cut_note = f"showing the first {limit:,}; {remedy} to see more"
+        return found[:limit]
+
+    @property
+    def more_json(self) -> dict[str, bool]:
+        """The field that marks the JSON of a listing as cut."""
+        return {"more": True} if self.cut_note else {}
 
     def client(self, *, usual_timeout_ms: int = 0, **settings: Any) -> Client:
         """Return a client. `usual_timeout_ms` is the time-out of this command, unless the user
@@ -75,6 +89,7 @@ def _origin(common: Common) -> Origin:
 
 
 P = ParamSpec("P")
+T = TypeVar("T")
 Body = Callable[Concatenate[Remote, P], Awaitable[None]]
 
 
@@ -141,6 +156,9 @@ async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any
     cli = Remote(common, may_use_store=body.__name__ != "login")  # a store has no users
     try:
         await body(cli, **values)
+        if cli.cut_note:
+            cli.out.flush()
+            note(cli.cut_note)
     except TooStaleError as error:
         raise CommandError(str(error)) from error
     except NoLeaderError as error:

@@ -40,12 +40,13 @@ async def list_audit(
     async with cli.client(use_session=False) as client, aclosing(_records(client, after)) as found:
         async for _, record in found:
             records.append(record)
-            if len(records) == limit:
+            if len(records) > limit:
                 break
     if records and records[0].number > after + 1:
         note(_gone_before(records[0].number))
+    records = cli.cut(records, limit, lambda last: f"--after {last.number}")
     if cli.out.is_json:
-        cli.out.json({"records": [_json(record) for record in records]})
+        cli.out.json({"records": [_json(record) for record in records], **cli.more_json})
         return
     columns = (
         Column("number", rank=2),

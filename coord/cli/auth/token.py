@@ -103,9 +103,10 @@ async def list_tokens(
 ) -> None:
     """List valid tokens. The cluster does not store their secrets."""
     async with cli.client(use_session=False) as client:
-        tokens = await client.auth.list_tokens(user, limit=limit, after=after)
+        tokens = await client.auth.list_tokens(user, limit=limit + 1, after=after)
+    tokens = cli.cut(tokens, limit, lambda last: f"--after {last.id}")
     if cli.out.is_json:
-        cli.out.json({"tokens": [_json(token) for token in tokens]})
+        cli.out.json({"tokens": [_json(token) for token in tokens], **cli.more_json})
         return
     columns = (
         "token",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -96,9 +97,10 @@ async def list_users(
 ) -> None:
     """List users, ordered by name."""
     async with cli.client(use_session=False) as client:
-        users = await client.auth.list_users(limit=limit, after=after)
+        users = await client.auth.list_users(limit=limit + 1, after=after)
+    users = cli.cut(users, limit, lambda last: f"--after {shlex.quote(last.name)}")
     if cli.out.is_json:
-        cli.out.json({"users": [_json(user) for user in users]})
+        cli.out.json({"users": [_json(user) for user in users], **cli.more_json})
         return
     rows = [(user.name, _roles(user), _state(user), _password(user)) for user in users]
     cli.out.table(("user", Column("roles", wraps=True), "state", "password"), rows, "no users")

@@ -12,7 +12,7 @@ import typer
 
 from coord import textfiles
 from coord.cli.exits import REFUSED, USAGE, CommandError
-from coord.cli.output import Column, byte_count, note, raw
+from coord.cli.output import Column, byte_count, raw
 from coord.cli.remote import Remote, group, remote
 from coord.client import BlobInfo
 from coord.terminal.options import whole
@@ -114,9 +114,9 @@ async def list_blobs(
         found = await client.blobs.list(
             prefix, task_id=task, workflow_id=workflow, owned=owned, limit=limit + 1
         )
-    more, found = len(found) > limit, found[:limit]
+    found = cli.cut(found, limit)
     if cli.out.is_json:
-        cli.out.json({"blobs": [asdict(one) for one in found], "more": more})
+        cli.out.json({"blobs": [asdict(one) for one in found], "more": bool(cli.cut_note)})
         return
     columns = (Column("name", wraps=True), "size", Column("version", rank=2))
     if task or workflow or owned:
@@ -124,8 +124,6 @@ async def list_blobs(
         cli.out.table((*columns, "owner", "role"), rows, "no large values")
     else:
         cli.out.table(columns, map(_cells, found), "no blobs")
-    if more:
-        note("more blobs follow: raise --limit")
 
 
 def _cells(blob: BlobInfo) -> tuple[object, ...]:

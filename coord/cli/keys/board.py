@@ -63,15 +63,13 @@ async def list_boards(
     """List the named boards. A size is what the board counts toward quotas."""
     async with cli.client() as client:
         found = await client.boards.list(prefix, limit=limit + 1)
-    more, found = len(found) > limit, found[:limit]
+    found = cli.cut(found, limit)
     if cli.out.is_json:
-        cli.out.json({"boards": [asdict(one) for one in found], "more": more})
+        cli.out.json({"boards": [asdict(one) for one in found], "more": bool(cli.cut_note)})
         return
     rows = [(b.name, b.keys, byte_count(b.size), utc_time(b.written_unix_ms)) for b in found]
     columns = (Column("name", wraps=True), "keys", "size", Column("written", rank=1))
     cli.out.table(columns, rows, "no named boards")
-    if more:
-        note("more boards follow: raise --limit")
 
 
 @remote(app, "show")
@@ -89,9 +87,11 @@ async def show(
     async with cli.client() as client:
         board, is_json = await _board(client, name, workflow), cli.out.is_json
         found = await board.list(prefix, returns=bytes, limit=limit + 1, omit_values=not is_json)
-        more, found = len(found) > limit, found[:limit]
+        found = cli.cut(found, limit)
         if is_json:
-            cli.out.json({"entries": [_entry_json(one) for one in found], "more": more})
+            cli.out.json(
+                {"entries": [_entry_json(one) for one in found], "more": bool(cli.cut_note)}
+            )
             return
         found = [
             one if one.size > _PREVIEW_BYTES else await board.entry(one.key, returns=bytes)
@@ -105,8 +105,6 @@ async def show(
     )
     rows = [(one.key, _preview(one), one.version, str(one.author)) for one in found if one.version]
     cli.out.table(columns, rows, "no keys")
-    if more:
-        note("more keys follow: raise --limit")
 
 
 @remote(app, "get")

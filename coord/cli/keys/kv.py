@@ -102,14 +102,15 @@ async def history(
     """List the writes and deletions of a key since the last compaction, newest first."""
     not_empty(key)
     async with cli.client() as client:
-        found = await client.kv.history(to_bytes(key), limit=limit)
+        found = await client.kv.history(to_bytes(key), limit=limit + 1)
+    found = cli.cut(found, limit)
     if cli.out.is_json:
         versions = [
             {"revision": one.revision, "version": one.version, "deleted": one.value is None}
             | bytes_json("value", one.value or b"")
             for one in found
         ]
-        cli.out.json({"versions": versions})
+        cli.out.json({"versions": versions, **cli.more_json})
         return
     rows = [
         (

@@ -162,9 +162,9 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
     """List mailboxes, with their unread messages and the tasks that read them."""
     async with cli.client() as client:
         found = await client.mailboxes.list(prefix, limit=limit + 1)
-    more, found = len(found) > limit, found[:limit]
+    found = cli.cut(found, limit)
     if cli.out.is_json:
-        cli.out.json({"mailboxes": [asdict(one) for one in found], "more": more})
+        cli.out.json({"mailboxes": [asdict(one) for one in found], "more": bool(cli.cut_note)})
         return
     cli.out.table(
         (
@@ -189,8 +189,6 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
         "no mailboxes",
     )
     _note_blocked({one.name.partition("/")[0]: one.blocked for one in found})
-    if more:
-        note("more mailboxes follow: raise --limit")
 
 
 @remote(app, "dead-letters")

@@ -205,15 +205,13 @@ async def list_topics(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000) ->
     """List topics. The lag is the largest among a topic's first ten subscriptions."""
     async with cli.client() as client:
         found = await client.topics.list(prefix, limit=limit + 1)
-    more, found = len(found) > limit, found[:limit]
+    found = cli.cut(found, limit)
     if cli.out.is_json:
-        cli.out.json({"topics": [asdict(one) for one in found], "more": more})
+        cli.out.json({"topics": [asdict(one) for one in found], "more": bool(cli.cut_note)})
         return
     columns = (Column("topic", wraps=True), "messages", Column("size", rank=1))
     rest = (Column("last offset", rank=2), Column("subscriptions", rank=1), "lag", "dead letters")
     cli.out.table((*columns, *rest), map(_topic_row, found), "no topics")
-    if more:
-        note("more topics follow: raise --limit")
 
 
 def _topic_row(info: TopicInfo) -> tuple[object, ...]:
@@ -364,9 +362,11 @@ async def dead_letters(
         found = await client.topics.dead_letters(
             topic, subscription, limit=limit + 1, after_offset=after
         )
-    more, found = len(found) > limit, found[:limit]
+    found = cli.cut(found, limit, lambda last: f"--after {last.offset}")
     if cli.out.is_json:
-        cli.out.json({"dead_letters": [message_json(one) for one in found], "more": more})
+        cli.out.json(
+            {"dead_letters": [message_json(one) for one in found], "more": bool(cli.cut_note)}
+        )
         return
     columns = ("offset", Column("key", rank=2), Column("attempts", rank=1))
     cli.out.table(
@@ -374,8 +374,6 @@ async def dead_letters(
         [(x.offset, x.key, x.attempts, gist(x.error), gist(bytes_cell(x.value))) for x in found],
         "no dead letters",
     )
-    if more:
-        note(f"more dead letters follow: continue with --after {found[-1].offset}")
 
 
 @remote(app, "redrive")

@@ -69,19 +69,18 @@ async def approvals(
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.tasks.approvals(
-            task_id, type=kind, decidable=mine, limit=limit, stale=allowed
+            task_id, type=kind, decidable=mine, limit=limit + 1, stale=allowed
         )
+        found = cli.cut(found, limit)
         contents = {one: await client.tasks.approval_content(one) for one in found if task_id}
     if cli.out.is_json:
         rows = [asdict(one) | (_content_json(contents[one]) if task_id else {}) for one in found]
-        cli.out.json({"approvals": rows, **age_json(allowed)})
+        cli.out.json({"approvals": rows, **cli.more_json, **age_json(allowed)})
     elif contents:
         for one, content in contents.items():
             _show(cli.out, one, content)
     else:
         approval_table(cli.out, found)
-    if len(found) == limit:
-        note(f"showing the first {limit:,}; raise --limit or filter with --type")
     show_age(allowed)
 
 

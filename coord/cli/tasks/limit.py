@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from contextlib import suppress
 from dataclasses import asdict
@@ -286,11 +287,12 @@ async def keys(
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.limits.keys(
-            name, most=most, after=after, blocked=blocked, stale=allowed
+            name, most=most + 1, after=after, blocked=blocked, stale=allowed
         )
     show_age(allowed)
+    found = cli.cut(found, most, lambda last: f"--after {shlex.quote(last.key)}")
     if cli.out.is_json:
-        cli.out.json({"keys": [asdict(one) for one in found], **age_json(allowed)})
+        cli.out.json({"keys": [asdict(one) for one in found], **cli.more_json, **age_json(allowed)})
         return
     rows = [tuple(key_facts(one).values()) for one in found]
     cli.out.table(KEY_COLUMNS, rows, "no blocked keys" if blocked else "no keys in use")

@@ -47,9 +47,18 @@ async def list_sessions(
     """List open sessions, ordered by id."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        sessions = await client.sessions.list(kind=kind, limit=limit, after=after, stale=allowed)
+        sessions = await client.sessions.list(
+            kind=kind, limit=limit + 1, after=after, stale=allowed
+        )
+    sessions = cli.cut(sessions, limit, lambda last: f"--after {last.session_id}")
     if cli.out.is_json:
-        cli.out.json({"sessions": [session_json(one) for one in sessions], **age_json(allowed)})
+        cli.out.json(
+            {
+                "sessions": [session_json(one) for one in sessions],
+                **cli.more_json,
+                **age_json(allowed),
+            }
+        )
     else:
         cli.out.table(
             COLUMNS,

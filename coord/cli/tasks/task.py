@@ -120,18 +120,19 @@ async def list_tasks(
         tasks = await client.tasks.list(
             queue=queue,
             states=states,
-            limit=limit,
+            limit=limit + 1,
             after=after,
             omit_large=not cli.out.is_json,
             stale=allowed,
         )
+    tasks = cli.cut(tasks, limit, lambda last: f"--after {last.task_id}")
     if cli.out.is_json:
-        cli.out.json({"tasks": [task_json(task) for task in tasks], **age_json(allowed)})
+        cli.out.json(
+            {"tasks": [task_json(task) for task in tasks], **cli.more_json, **age_json(allowed)}
+        )
     else:
         nothing = "no matching tasks" if queue or states or after else "no tasks"
         cli.out.table(ROW, [task_row(task) for task in tasks], nothing)
-    if len(tasks) == limit:
-        note(f"showing the first {limit:,}; use --after {tasks[-1].task_id} to see more")
     show_age(allowed)
 
 

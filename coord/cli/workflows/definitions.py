@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import io
+import shlex
 from typing import Annotated, Any, Final
 
 import typer
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import Column, note
+from coord.cli.output import Column
 from coord.cli.remote import Remote, group, remote
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
@@ -69,14 +70,13 @@ async def list_definitions(
 ) -> None:
     """List the latest version of each definition."""
     async with cli.client() as client:
-        found = await client.workflows.list_definitions(limit, after)
+        found = await client.workflows.list_definitions(limit + 1, after)
+    found = cli.cut(found, limit, lambda last: f"--after {shlex.quote(last.name)}")
     if cli.out.is_json:
-        cli.out.json({"definitions": [_json(one) for one in found]})
+        cli.out.json({"definitions": [_json(one) for one in found], **cli.more_json})
     else:
         rows = [(one.name, one.version, one.digest[:12], one.running) for one in found]
         cli.out.table(_ROW, rows, "no definitions")
-    if len(found) == limit:
-        note(f"showing the first {limit:,}; use --after {found[-1].name} to see more")
 
 
 @remote(app, "get")

@@ -201,20 +201,22 @@ async def list_workflows(
             name,
             WorkflowState[state.upper()] if state else WorkflowState.UNKNOWN,
             attributes=search_argument(where or (), "--where"),
-            limit=limit,
+            limit=limit + 1,
             before=before,
             stale=allowed,
         )
+    found = cli.cut(found, limit, lambda last: f"--before {last.create_revision}")
     if cli.out.is_json:
-        cli.out.json({"workflows": [workflow_json(one) for one in found], **age_json(allowed)})
+        cli.out.json(
+            {
+                "workflows": [workflow_json(one) for one in found],
+                **cli.more_json,
+                **age_json(allowed),
+            }
+        )
     else:
         nothing = "no matching workflows" if name or state or where or before else "no workflows"
         cli.out.table(*workflow_table(found), nothing)
-    if len(found) == limit:
-        note(
-            f"showing the first {limit:,}; use --before {found[-1].create_revision} to see older "
-            "ones"
-        )
     show_age(allowed)
 
 
@@ -234,14 +236,25 @@ async def approvals(
     Without --name, the approvals that tasks wait for follow; see `coord task approvals`."""
     allowed, of_tasks = staleness(stale, max_stale_ms), list[TaskApproval]()
     async with cli.client() as client:
-        found = await client.workflows.approvals(name, limit=limit, decidable=mine, stale=allowed)
+        found = await client.workflows.approvals(
+            name, limit=limit + 1, decidable=mine, stale=allowed
+        )
         if not name:
             with suppress(PermissionDeniedError, UnimplementedError):  # the latter in an upgrade
-                of_tasks = await client.tasks.approvals(decidable=mine, limit=limit, stale=allowed)
+                of_tasks = await client.tasks.approvals(
+                    decidable=mine, limit=limit + 1, stale=allowed
+                )
+    found = cli.cut(found, limit)
+    of_tasks = cli.cut(of_tasks, limit)
     if cli.out.is_json:
         tasks = {"task_approvals": [asdict(one) for one in of_tasks]} if of_tasks else {}
         cli.out.json(
-            {"approvals": [pending_json(one) for one in found], **tasks, **age_json(allowed)}
+            {
+                "approvals": [pending_json(one) for one in found],
+                **cli.more_json,
+                **tasks,
+                **age_json(allowed),
+            }
         )
     else:
         if found or not of_tasks:
@@ -250,10 +263,6 @@ async def approvals(
             cli.out.line("")
         if of_tasks:
             approval_table(cli.out, of_tasks)
-    if len(of_tasks) == limit:
-        note(f"showing the first {limit:,} approvals of tasks; raise --limit")
-    if len(found) == limit:
-        note(f"showing the first {limit:,}; raise --limit or filter with --name")
     show_age(allowed)
 
 
@@ -305,9 +314,10 @@ async def history(
 ) -> None:
     """Show a workflow's events, oldest first."""
     async with cli.client() as client:
-        events = await client.workflows.history(workflow_id, after=after, limit=limit)
+        events = await client.workflows.history(workflow_id, after=after, limit=limit + 1)
+    events = cli.cut(events, limit, lambda last: f"--after {last.number}")
     if cli.out.is_json:
-        cli.out.json({"events": [event_json(event) for event in events]})
+        cli.out.json({"events": [event_json(event) for event in events], **cli.more_json})
     else:
         cli.out.table(EVENT_ROW, [event_row(event) for event in events], "no events")
 

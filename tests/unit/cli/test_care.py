@@ -192,7 +192,7 @@ def test_an_empty_list_says_so(
 
 def test_a_list_that_is_cut_says_how_to_go_on(cli: Cli) -> None:
     cli.client.replies["tasks.list"] = [make_task("t1"), make_task("t2")]
-    assert "--after t2" in cli("task", "list", "--limit", "2").err
+    assert "--after t1" in cli("task", "list", "--limit", "1").err
     assert cli("task", "list", "--limit", "3").err == ""
 
 
@@ -313,7 +313,7 @@ def test_sessions(cli: Cli) -> None:
         "remaining_ms": 9_000,
         "opened_unix_ms": 0,
     }
-    assert cli.client.calls[0][2] == {"kind": "worker", "limit": 1_000, "after": 0, "stale": None}
+    assert cli.client.calls[0][2] == {"kind": "worker", "limit": 1_001, "after": 0, "stale": None}
     assert "w1" in cli("session", "list").out
     assert cli("session", "close", "7", "-o", "json").json == {"session_id": 7, "closed": True}
     assert cli.client.calls[-1][1] == (7,)

@@ -165,7 +165,7 @@ def test_keys_are_shown_and_paused(cli: Cli) -> None:
     shown = cli("limit", "keys", "openai", "--limit", "2", "--after", "a").out
     assert cli.client.calls[0][1:] == (
         ("openai",),
-        {"most": 2, "after": "a", "blocked": False, "stale": None},
+        {"most": 3, "after": "a", "blocked": False, "stale": None},
     )
     for text in ("ada", "half open", "(without the label)", "paused for 1 min 0 s"):
         assert text in shown

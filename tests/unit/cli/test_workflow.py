@@ -207,9 +207,9 @@ def test_a_workflow_for_people(cli: Cli) -> None:
 
 
 def test_the_list_says_how_to_go_on(cli: Cli) -> None:
-    cli.client.replies["workflows.list"] = [workflow(nodes=())]
+    cli.client.replies["workflows.list"] = [workflow(nodes=())] * 2
     result = cli("workflow", "list", "--state", "running", "--limit", "1")
-    assert "--before 5 to see older ones" in result.err
+    assert "--before 5 to see more" in result.err
     assert cli.client.calls[0][1] == ("", WorkflowState.RUNNING)
     cli.client.replies["workflows.list"] = []
     assert cli("workflow", "list").out == "no workflows\n"

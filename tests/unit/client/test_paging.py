@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
+import re
 from datetime import timedelta
 from functools import partial
 
@@ -13,6 +15,7 @@ from coord.client import Client, CoordError, LimitBudget, Stale, TaskSpec, pagin
 from coord.client.context import ClientContext
 from coord.testing import LocalCluster
 from coord.workflow.builder import WorkflowBuilder
+from tests.support.pages import Shell
 
 
 @pytest.fixture(autouse=True)
@@ -115,3 +118,27 @@ async def test_only_a_given_timeout_covers_all_pages(cluster: LocalCluster, monk
     timeout_ms = 2 * cluster.client._core.timeout_ms
     with pytest.raises(CoordError, match=f"within {timeout_ms} ms"):
         await tasks.list(timeout_ms=timeout_ms)
+
+
+@pytest.mark.filterwarnings("ignore::coord.workflow.problems.DefinitionWarning")
+async def test_a_command_says_when_its_listing_is_cut(cluster: LocalCluster, capsys):
+    await fill(cluster.client)
+
+    async def run(line: str, limit: int):
+        capsys.readouterr()
+        await Shell(cluster.endpoints).coord(*line.split(), "--limit", str(limit), "-o", "json")
+        out, err = capsys.readouterr()
+        document = json.loads(out)
+        return next(iter(document.values())), bool(document.get("more")), err
+
+    for line in (
+        *(f"{group} list" for group in ("task", "blob", "board", "mailbox", "topic", "workflow")),
+        *("kv history key", "limit keys keyed", "workflow history a", "workflow approvals"),
+    ):
+        whole, _, _ = await run(line, 100)
+        assert await run(line, len(whole)) == (whole, False, "")
+        rows, more, note = await run(line, 3)
+        assert (rows, more) == (whole[:3], True)
+        assert "showing the first 3;" in note
+        if cursor := re.search("use (.*) to see more", note):
+            assert await run(f"{line} {cursor[1]}", 100) == (whole[3:], False, "")
