@@ -50,7 +50,7 @@ class Client(BlockingClient):
     `endpoints` lists one or more nodes, as "host:port,host:port" or an iterable of "host:port". It
     defaults to COORD_ENDPOINTS, then to 127.0.0.1:7400. A malformed endpoint raises ValueError. The
     client connects and finds the leader on its first call. `timeout_ms` limits each call, including
-    retries. `name` is a display name (default: host:pid).
+    retries, and each page of a listing. `name` is a display name (default: host:pid).
 
     The first write opens a session with a TTL of `session_ttl_ms`, which the client keeps alive.
     With `use_session=False`, writes are not deduplicated, so a write with an unknown outcome is not
