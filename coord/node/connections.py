@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import resource
 from typing import Final
@@ -43,6 +42,8 @@ def max_client_connections() -> int:
 async def return_memory() -> None:
     """Give memory back to the system whenever very many connections have ended, until cancelled.
     The C library would keep it. Does nothing where there is no such library."""
+    import ctypes  # an embedded node does without it
+
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is None or not os.path.isdir("/proc/self/fd"):  # noqa: ASYNC240 - not on a disk
         return

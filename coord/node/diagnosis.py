@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import os
 import shutil
-import statistics
 import time
 from concurrent.futures import Future
 from pathlib import Path
@@ -34,7 +33,7 @@ def measure_disk(fs: FileSystem, directory: str) -> pb.DiskDiagnosis:
     try:
         disk.total_bytes, _, disk.free_bytes = shutil.disk_usage(directory)
         times = _time_syncs(fs, path)
-        disk.sync_median_us = max(1, int(statistics.median(times) * 1e6))
+        disk.sync_median_us = max(1, int(sorted(times)[len(times) // 2] * 1e6))
     except OSError as error:
         disk.error = error.strerror or str(error)
     finally:

@@ -14,7 +14,7 @@ from coord.terminal.imports import without_collections
 _ASSIGNMENT_TIMEOUT_S: Final = 10.0
 _MAX_PATH_BYTES: Final = 8_192
 # structlog and PySyncObj import these if they can, for features that this node never uses.
-_UNUSED: Final = ("rich", "cryptography")
+_UNUSED: Final = ("rich", "greenlet", "cryptography")
 
 
 def main() -> None:
