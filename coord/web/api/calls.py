@@ -61,10 +61,12 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
     _fill_trace(message, request)
     token = _draw_token(message)
     web = web_of(request)
-    if isinstance(message, auth_pb2.LoginRequest):
+    if not method.public:
+        lease = client_for(request)
+    elif isinstance(message, auth_pb2.LoginRequest):
         lease = login_client(request, message.user)
     else:
-        lease = web.clients.for_login() if method.public else client_for(request)
+        lease = web.clients.for_login()
     with ExitStack() as until_sent:
         async with lease as client:
             async with uploaded(client, message):
