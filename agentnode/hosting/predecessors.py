@@ -15,13 +15,19 @@ from typing import Final
 from agentnode.worker.orphans import status_of
 from coord.client import Client, CoordError, SessionInfo, TaskHandle
 
-PROCESS_LABEL: Final = "process"
+_PROCESS_LABEL: Final = "process"
+_SCRIPT_LABEL: Final = ("started_by", "agent.run")  # the embedded store applies the same rule
 _MAX_SESSIONS: Final = 100_000
 
 
 def own_process() -> str:
     """Return a name for this process that is unique across machines and containers."""
     return f"{os.getpid()}@{_machine()}"
+
+
+def session_labels(*, is_server: bool) -> dict[str, str]:
+    """Return the labels by which a successor recognizes the session of this process's worker."""
+    return {_PROCESS_LABEL: own_process()} | dict([] if is_server else [_SCRIPT_LABEL])
 
 
 def has_exited(process: str) -> bool:
@@ -37,14 +43,14 @@ def has_exited(process: str) -> bool:
     return status is not None and status.state == b"Z"
 
 
-async def take_over(client: Client, queues: tuple[str, ...], *, count_loss: bool) -> None:
-    """Close the sessions of dead workers of these queues. With `count_loss`, their tasks lose a
-    lease, which limits how often one can crash a server. After an error, leases just expire."""
+async def take_over(client: Client, queues: tuple[str, ...]) -> None:
+    """Close the sessions of dead workers of these queues. The tasks of a server lose a lease,
+    which limits how often one can crash it. After an error, leases just expire."""
     with suppress(CoordError):
         for one in await client.sessions.list("worker", _MAX_SESSIONS):
-            if set(queues) & set(one.queues) and has_exited(one.labels.get(PROCESS_LABEL, "")):
+            if set(queues) & set(one.queues) and has_exited(one.labels.get(_PROCESS_LABEL, "")):
                 with suppress(CoordError):
-                    if not count_loss:
+                    if _SCRIPT_LABEL in one.labels.items():
                         await _release_all(client, one)
                     await client.sessions.close(one.session_id)
 
@@ -52,7 +58,7 @@ async def take_over(client: Client, queues: tuple[str, ...], *, count_loss: bool
 async def _release_all(client: Client, session: SessionInfo) -> None:
     async def release(task_id: str) -> None:
         task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
-        if task.session_id == session.session_id:
+        if task.session_id == session.session_id and not task.spec.max_lost_leases:
             handle = TaskHandle(task_id, task.fencing_token)
             await client.tasks.release(handle, reason="its process has exited")
 

@@ -17,6 +17,7 @@ from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
+from agentnode.hosting.leaving import EffectCounter
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.runners.loading import reference_to
 from agentnode.runners.process_pool import IsolatingRunner
@@ -37,8 +38,16 @@ class HostedRunner(IsolatingRunner):
         self._max_computing = max(2, os.cpu_count() or 1)
         self._computing: set[HeldTask] = set()
         self._changed = asyncio.Event()
+        self.attempts: dict[HeldTask, EffectCounter] = {}
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
+        journal = self.attempts[held] = EffectCounter(services.journal)
+        try:
+            return await self._run(held, replace(services, journal=journal))
+        finally:
+            del self.attempts[held]
+
+    async def _run(self, held: HeldTask, services: ContextServices) -> Outcome:
         handler = self.handler_of(held)
         if handler is None or not handler.process:
             return await RegistryRunner.run(self, held, services)

@@ -40,13 +40,15 @@ class Run(ABC):
     async def finish(self, client: Client) -> Any:
         """Start or resume the run, and return its result."""
         if self._id is not None:
-            return await self._finish(client, self._id)
+            return await self._finish(client, *await self._start(client, self._id))
         call = (type(self).__name__, *self.queues, self._name, self._digest)
-        async with automatic_id(client, call) as run_id:
-            return await self._finish(client, run_id)
+        while True:
+            async with automatic_id(client, call) as run_id:
+                ref, existed = await self._start(client, run_id)
+                if not existed or not await _is_cancelled(client, ref):
+                    return await self._finish(client, ref, existed)
 
-    async def _finish(self, client: Client, run_id: str) -> Any:
-        ref, existed = await self._start(client, run_id)
+    async def _finish(self, client: Client, ref: Ref, existed: bool) -> Any:
         retrier = Retrier(client, ref)
         if existed and await retrier.retry():
             notify(f"retrying {self._name} ({ref}), which failed earlier")
@@ -179,6 +181,11 @@ def run_of(
     if isinstance(function, TaskFunction):
         return _TaskRun(function, args, kwargs, run_id)
     return _WorkflowRun(function, args, kwargs, run_id)
+
+
+async def _is_cancelled(client: Client, ref: Ref) -> bool:
+    runs = client.tasks if ref.kind == "task" else client.workflows
+    return (await runs.get(ref.id, omit_large=True)).state.name == "CANCELLED"
 
 
 def _digest(arguments: Mapping[str, Any], payload: bytes) -> str:

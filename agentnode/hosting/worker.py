@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -17,13 +17,14 @@ from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.cells import ipython_shell
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import Cluster
-from agentnode.hosting.predecessors import PROCESS_LABEL, own_process, take_over
+from agentnode.hosting.leaving import EFFECT_TIMEOUT_MS, release_between_effects
+from agentnode.hosting.predecessors import session_labels, take_over
 from agentnode.hosting.quiet import logging_quietly
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runner import HostedRunner
 from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.worker import Worker
-from coord.client import Client, CoordError
+from coord.client import Client, CoordError, NotFoundError
 
 # The embedded store notices by itself when a process dies, so it can tolerate a blocked script or
 # notebook. A hung server must still lose its tasks to the other processes soon.
@@ -45,6 +46,9 @@ async def working(
     handlers get time to finish, unless the block was interrupted."""
     if cluster.is_embedded and (not is_server or ipython_shell()):
         config = replace(config, lease_ttl_ms=_EMBEDDED_TTL_MS)
+    drain_ms = config.drain_timeout_ms
+    if not is_server:
+        config = replace(config, drain_timeout_ms=EFFECT_TIMEOUT_MS)
     client = Client(
         cluster.target.endpoints,
         credentials=cluster.target.origin,
@@ -52,7 +56,7 @@ async def working(
         name=config.name,
         session_ttl_ms=config.lease_ttl_ms,
         kind="worker",
-        labels={PROCESS_LABEL: own_process(), **config.labels},
+        labels={**session_labels(is_server=is_server), **config.labels},
         queues=config.queues,
         slots=config.slots,
     )
@@ -60,11 +64,12 @@ async def working(
         async with client, aclosing(HostedRunner(registry)) as runner:
             await _connect(client, config)
             if not cluster.is_embedded:
-                await take_over(client, config.queues, count_loss=is_server)
+                await take_over(client, config.queues)
             worker = Worker(client, runner, config)
             running = asyncio.create_task(_run(client, worker, cluster))
             try:
                 await unless_failed(worker._ready(), running)
+                await _subscribed(client, registry, config)
                 if is_server:
                     running.add_done_callback(_report_failure)
                 yield Started(worker, running)
@@ -73,7 +78,7 @@ async def working(
                 raise
             finally:
                 worker.stop()
-                await running
+                await unless_failed(running, release_between_effects(runner.attempts, drain_ms))
 
 
 async def _run(client: Client, worker: Worker, cluster: Cluster) -> None:
@@ -82,6 +87,23 @@ async def _run(client: Client, worker: Worker, cluster: Cluster) -> None:
         await (
             worker.run() if cluster.lost is None else unless_failed(worker.run(), cluster.lost())
         )
+
+
+async def _subscribed(client: Client, registry: Registry, config: WorkerConfig) -> None:
+    """Wait for subscriptions that start at the end, which would miss the block's first messages.
+    The worker logs why it cannot create one."""
+
+    async def exists(topic: str, name: str) -> bool:
+        with suppress(NotFoundError):
+            return any(one.name == name for one in (await client.topics.get(topic)).subscriptions)
+        return False
+
+    with suppress(TimeoutError, CoordError):
+        async with asyncio.timeout(config.connect_timeout_ms / 1_000):
+            for names, one in list(registry.subscribers.items()):
+                is_needed = one.from_end and one.queue in config.queues
+                while is_needed and not await exists(*names):  # noqa: ASYNC110
+                    await asyncio.sleep(0.02)
 
 
 def _report_failure(running: asyncio.Task[None]) -> None:

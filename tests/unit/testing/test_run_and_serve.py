@@ -249,3 +249,22 @@ async def test_bad_calls_start_nothing(cluster):
         with pytest.raises((TypeError, ValueError), match=message):
             await run(agent, *args, id=run_id)
     assert await cluster.client.tasks.list() == []
+
+
+async def test_a_call_without_an_id_starts_over_after_a_cancellation(cluster):
+    agent, article = publishing("a")
+    async with agent.serve():
+        running = run(agent, article)
+        await cluster.advance(seconds=1)
+    with pytest.raises(RuntimeError, match="run it again to resume"):
+        await running
+    (first,) = await cluster.client.tasks.approvals()
+    await cluster.client.tasks.cancel(first.task_id)
+    async with agent.connect() as other:
+        await other.sessions.close(cluster.client.session_id)  # as the end of a process does
+        running = run(agent, article)
+        await cluster.advance(seconds=1)
+        (second,) = await other.tasks.approvals()
+        await other.tasks.decide(second.task_id, "publish", approve=True)
+        assert await running == "A"
+        assert await other.kv.get_prefix("agentnode/") == []

@@ -41,7 +41,9 @@ from coord.core.tasks.transitions import (
 )
 
 _RESTORED: Final = "the cluster was restored"  # stored, so it must not change
+_EXITED: Final = "its process has exited"  # likewise
 _EMBEDDED_LEVEL: Final = 9
+_SCRIPT_LABEL: Final = ("started_by", "agent.run")
 
 
 class ItemOutcome(NamedTuple):
@@ -182,19 +184,29 @@ def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
 def lose_held(ctx: Context, tables: TaskTables, serial: int, how: SessionEnd) -> None:
     """Handle the end of the holder's session."""
     if how is SessionEnd.RESTORED:
-        _take_back(ctx, tables, serial)
+        _take_back(ctx, tables, serial, _RESTORED)
+    elif ctx.level >= _EMBEDDED_LEVEL and _is_loss_free(tables, tables.tasks[serial]):
+        _take_back(ctx, tables, serial, _EXITED)
     else:
         _lose_lease(ctx, tables, serial, cause_of(how))
 
 
-def _take_back(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """Return a task of a restored state to its queue, as if its worker had released it. That uses
-    up neither an attempt nor a lost lease."""
+def _is_loss_free(tables: TaskTables, task: Task) -> bool:
+    """A script on an embedded store may be killed any number of times, unless its task has set a
+    limit."""
+    if task.lease is None or task.options.max_lost_leases or not _has_embedded_holder(tables, task):
+        return False
+    return _SCRIPT_LABEL in tables.sessions.sessions[task.lease.session_id].labels
+
+
+def _take_back(ctx: Context, tables: TaskTables, serial: int, reason: str) -> None:
+    """Return a task to its queue, as if its worker had released it. That uses up neither an
+    attempt nor a lost lease."""
     task = tables.tasks.edit(serial)
     assert task.lease is not None
     task.attempt -= 1
     task.lease.result = Result.RETURNED
-    task.given_back = (task.lease.worker, _RESTORED, ctx.wall_ms)
+    task.given_back = (task.lease.worker, reason, ctx.wall_ms)
     requeue(ctx, tables, tables.queues.edit(task.queue), task, 0)
     ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, task.token)
 
