@@ -131,6 +131,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.1, storm_s=5.0, chunk_bytes=8_000),
         Profile("mailboxes", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, chunk_bytes=8_000),
+        Profile("operators", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
+                late=0.1, think_s=0.1, storm_s=5.0, chunk_bytes=8_000),
         Profile("watches", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
                 (1, 20), late=0.1, clients=2, storm_s=6.0, calm_s=9.0),
         Profile("schedules", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
@@ -305,7 +307,9 @@ def make_plan(
         chunk_bytes=chosen.chunk_bytes,
         lease_s=chosen.lease_s,
         level=level,
-        guarded=level >= RULES_LEVEL and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
+        guarded=level >= RULES_LEVEL
+        and chosen.name != "operators"  # simulated users have no right to erase
+        and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
     )
     if engine == HARDENED:
         plan = _with_bounds(plan)
@@ -317,6 +321,7 @@ def _level_of(seed: int, nodes: int, profile: Profile) -> int:
     rng = Random(f"level/{seed}/{nodes}")
     at_highest = profile.workflows or profile.name in (
         "mailboxes",
+        "operators",
         "schedules",
         "topics",
         "watches",

@@ -30,6 +30,7 @@ from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.mailboxes import MailboxClient, check_mailbox
+from chaos.sim.workloads.operators import OperatorClient, check_operators
 from chaos.sim.workloads.rules import Warden
 from chaos.sim.workloads.schedules import Deployers
 from chaos.sim.workloads.topics import TopicsClient, check_topic
@@ -43,10 +44,11 @@ PROGRESS_S = 4.0  # the time after the healing within which a write must be ackn
 REST_S = 1.5  # the time before the end of the run in which clients begin nothing new
 LOSS = 0.004  # share of the requests and replies that are lost between clients and nodes
 REFUSAL = (StorageDamagedError,)
-_CLIENTS: dict[str, type[SimClient]] = {
-    "grants": GrantsClient,
-    "mailboxes": MailboxClient,
-    "topics": TopicsClient,
+_CLIENTS: dict[str, tuple[type[SimClient], int]] = {  # with the feature level that each needs
+    "grants": (GrantsClient, 8),
+    "mailboxes": (MailboxClient, 8),
+    "operators": (OperatorClient, 9),
+    "topics": (TopicsClient, 8),
 }
 
 
@@ -103,7 +105,8 @@ class World:
             twice=plan.twice,
             use_list=plan.engine == HARDENED,
         )
-        client = _CLIENTS.get(plan.profile, SimClient) if plan.level >= 8 else SimClient
+        special, level = _CLIENTS.get(plan.profile, (SimClient, 0))
+        client = special if plan.level >= level else SimClient
         self.clients = [
             client(number, plan, self.clock, self, self.promises) for number in range(plan.clients)
         ]
@@ -230,6 +233,8 @@ class World:
             check_topic(self.promises.events, self.invariants.machine.state)
         if any(isinstance(client, MailboxClient) for client in self.clients):
             check_mailbox(self.promises.events, self.invariants.machine.state)
+        if any(isinstance(client, OperatorClient) for client in self.clients):
+            check_operators(self.promises.events, self.invariants.machine.state)
         if self.keys is not None:
             self.keys.check(leaders[0])
 
