@@ -42,6 +42,8 @@ nav:
           - guides/schedules.md
           - guides/caching.md
           - guides/testing.md
+          - guides/debugging.md
+          - guides/notebooks.md
           - guides/task-types.md
           - guides/deploying.md
           - guides/changed-code.md

@@ -42,6 +42,7 @@ async def redeploying(registry: Registry, start: Start) -> AsyncIterator[asyncio
 class _Workers:
     def __init__(self, registry: Registry, start: Start) -> None:
         self._registry, self._start = registry, start
+        self._deployed = registry  # that of the newest worker
         self._loop = asyncio.get_running_loop()
         self.stopped: asyncio.Future[None] = self._loop.create_future()
         self._changed = asyncio.Event()
@@ -56,11 +57,13 @@ class _Workers:
                 return
             self._registry = registry
             notify("serving the new Agent instead of the old one: rerun the cells of its handlers")
+        if registry is not self._deployed:  # a worker that is still starting cannot retire yet
+            self._deployed._by_type |= registry._by_type
         with suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._outdate)
 
     async def start(self) -> None:
-        block = AsyncExitStack()
+        block, self._deployed = AsyncExitStack(), self._registry
         started = self._current = await block.enter_async_context(self._start(self._registry))
         self._blocks[started] = block
         started.running.add_done_callback(lambda _: self._ended(started))

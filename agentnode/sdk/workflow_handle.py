@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
@@ -15,6 +16,7 @@ from agentnode.handler.results import packed, unpacked
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
 from coord.client import (
+    CoordError,
     NodeState,
     OutputEvent,
     Workflow,
@@ -27,6 +29,7 @@ from coord.client import (
 from coord.client.workflows.definitions import AnyDefinition
 from coord.client.workflows.ending import check_handlers_finished
 from coord.client.workflows.workflows import Workflows
+from coord.escapes import escape_text
 from coord.workflow.problems import did_you_mean
 
 R = TypeVar("R")
@@ -68,9 +71,22 @@ class WorkflowHandle(Generic[R]):
         async with progress_shown(progress, workflows.watch(self.workflow_id, omit_large=True)):
             with slot_lent():
                 end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
-        data = await result_data(workflows, end, partial(packed, self._result_type))
+        try:
+            data = await result_data(workflows, end, partial(packed, self._result_type))
+        except WorkflowFailedError as error:
+            await self._add_traceback(error)
+            raise
         result: R = workflow_result(self._result_type, self.workflow_id, data)
         return result
+
+    async def _add_traceback(self, error: WorkflowFailedError) -> None:
+        """A workflow's error has only the first line of its failed task's error."""
+        if found := re.search(r"task (t\d+) did not complete", error.message):
+            with suppress(CoordError):  # the task may be purged, or hidden from this user
+                tasks = (await self._connections.client()).tasks
+                task = await tasks.get(found[1], omit_payload=True, omit_large=True)
+                if rest := task.last_error.partition("\n")[2]:
+                    error.add_note(escape_text(rest))
 
     async def wait_for_handlers(
         self, *, timeout_ms: Duration | None = None

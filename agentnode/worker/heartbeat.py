@@ -67,6 +67,8 @@ class Heartbeats:
             self._keeper.hold(held)
             held.catch_up = self._keeper.catch_up
         self._schedule(held, held.lease_start)
+        if is_late(held):
+            self._timers.pop(held.key).cancel()  # `confirm` decides, before the handler starts
         self._wake.set()
 
     def remove(self, held: HeldTask) -> None:
@@ -228,6 +230,12 @@ class Heartbeats:
             detail=detail,
         )
         held.cancel(CancelReason.LEASE_LOST, detail)
+
+
+def is_late(held: HeldTask) -> bool:
+    """Return whether a claim may have used up most of its lease before it arrived."""
+    age_ms = (asyncio.get_running_loop().time() - held.lease_start) * 1000
+    return age_ms >= held.claim.lease_ttl_ms * 2 / 3
 
 
 def _timeout_ms(held: Sequence[HeldTask]) -> int:

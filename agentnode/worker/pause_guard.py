@@ -127,9 +127,9 @@ class PauseGuard:
     async def _renew_leases(self, own: Client, worker: Worker) -> None:
         keys = [key for key, held in worker._unsettled.copy().items() if not held.lost]
         await self._heartbeat(own, worker, keys)
-        if self._is_blocked:
+        if self._is_blocked and self._is_debugged:
             unread = await self._assigned(own, worker) - {*worker._unsettled.copy()}
-            worker._renewed_unread = await self._heartbeat(own, worker, [*unread])
+            await self._heartbeat(own, worker, [*unread])
             keys += unread
         self._extended_s = {key: self._extended_s[key] for key in self._extended_s.keys() & keys}
 
@@ -144,9 +144,8 @@ class PauseGuard:
             if task.session_id == self._client.session_id
         }
 
-    async def _heartbeat(self, own: Client, worker: Worker, keys: list[Key]) -> dict[Key, float]:
-        """Renew leases, and return the time from which each renewed one counts."""
-        renewed = {}
+    async def _heartbeat(self, own: Client, worker: Worker, keys: list[Key]) -> None:
+        """Renew leases, and postpone their timeouts during a breakpoint."""
         for start in range(0, len(keys), _MAX_ITEMS):
             batch, request = keys[start : start + _MAX_ITEMS], task_pb2.HeartbeatRequest()
             is_debugged, debugged_s, sent_s = self._is_debugged, worker._debugged_s, clock.now_s()
@@ -160,12 +159,10 @@ class PauseGuard:
             for key, result in zip(batch, reply.results, strict=True):
                 if result.HasField("error"):
                     continue
-                renewed[key] = sent_s
                 if is_debugged:
                     self._extended_s[key] = debugged_s
                 if (held := worker._unsettled.get(key)) is not None:
                     held.lease_start = max(held.lease_start, sent_s)
-        return renewed
 
 
 async def send_heartbeat(

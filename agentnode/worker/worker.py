@@ -47,7 +47,7 @@ from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.charging import Reporter
 from agentnode.handler.context import ContextServices
 from agentnode.runners.in_process import Runner
-from agentnode.worker.heartbeat import Heartbeats
+from agentnode.worker.heartbeat import Heartbeats, is_late
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.mailbox_agents import declare_agents
 from agentnode.worker.offer import Offer
@@ -137,10 +137,7 @@ class Worker:
         self._attempts: set[asyncio.Task[None]] = set()
         self._handlers: set[asyncio.Task[Outcome]] = set()
         self._unsettled: dict[tuple[str, int], HeldTask] = {}
-        # The thread of a `PauseGuard` sets these: the time spent at breakpoints, and when it last
-        # renewed the tasks that were assigned during a pause.
-        self._debugged_s = 0.0
-        self._renewed_unread: dict[tuple[str, int], float] = {}
+        self._debugged_s = 0.0  # the time spent at breakpoints, which a `PauseGuard` counts
         self._charges = Reporter(client.limits, self._unsettled)
         self._all_settled = asyncio.Event()
         self._all_settled.set()
@@ -286,8 +283,7 @@ class Worker:
         try:
             await self._first_contact()
             async for claim in self._work:
-                renewed_s = self._renewed_unread.get((claim.task_id, claim.fencing_token))
-                age_s = clock.now_s() - (renewed_s or claim.claimed_at_s)
+                age_s = clock.now_s() - claim.claimed_at_s
                 since = asyncio.get_running_loop().time() - age_s
                 await self._take(HeldTask(claim, lease_start=since), services)
         except CoordError as error:
@@ -449,10 +445,7 @@ class Worker:
         lease, as in a failover."""
         if held.lost:
             return False
-        age_ms = (asyncio.get_running_loop().time() - held.lease_start) * 1000
-        if age_ms < held.claim.lease_ttl_ms * 2 / 3:
-            return True
-        return await self._heartbeats.confirm(held)
+        return not is_late(held) or await self._heartbeats.confirm(held)
 
     def _start(self, held: HeldTask, services: ContextServices) -> asyncio.Task[Outcome]:
         handler = asyncio.create_task(self._runner.run(held, services))

@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, Overloaded, Retry, TaskContext, approve, delay, wait_for
-from coord.client import TaskFailedError
+from coord.client import TaskFailedError, WorkflowFailedError
 from coord.testing import crash_everywhere
 
 
@@ -107,6 +107,23 @@ async def test_deep_library_frames_do_not_displace_the_users(cluster):
     functions = [line.split()[-1] for line in error.splitlines() if line.startswith("  File")]
     assert functions == ["handler", "save", "default"]
     assert error in [one.get("error") for one in logs]
+
+
+async def test_a_failed_workflow_shows_the_frames_of_its_task(cluster):
+    agent = Agent()
+
+    @agent.task(retry=Retry(1))
+    async def charge() -> None:
+        raise ValueError("card expired")
+
+    @agent.workflow()
+    def order():
+        return charge.node()
+
+    cluster.work(agent)
+    with pytest.raises(WorkflowFailedError) as raised:
+        await (await order.start()).result()
+    assert "in charge" in raised.value.__notes__[0]
 
 
 async def test_a_long_message_does_not_displace_the_frames(cluster):
