@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import NoReturn
 
+from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.errors import ReplayError
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.calls import Kind

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from importlib import import_module
 from typing import NamedTuple
 
 from coord.client import Client
@@ -39,5 +40,7 @@ async def chosen_cluster(connected: Client | None) -> AsyncIterator[Cluster]:
         endpoints, access = reach(None, None, token="", namespace="", served=False)
         yield Cluster(Target(endpoints, access.origin))
     else:
-        async with use_store() as store:
+        starting = use_store()
+        import_module("agentnode.hosting.worker")  # while the node starts
+        async with starting as store:
             yield Cluster(Target((store.endpoint,), origin_of(NO_CREDENTIALS)), store.lost)

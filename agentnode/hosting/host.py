@@ -16,11 +16,8 @@ from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
 from agentnode.hosting.racing import unless_failed
-from agentnode.hosting.redeploying import redeploying
 from agentnode.hosting.runs import Run, run_of
-from agentnode.hosting.worker import Started, working
 from agentnode.sdk.connections import Connections, start_test_worker
-from agentnode.worker.pause_guard import PauseGuard
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
 from coord.terminal.applications import is_importing_application
@@ -96,6 +93,10 @@ class Host:
         if not is_posix():
             raise RuntimeError(needs_posix("a worker"))
         async with chosen_cluster(connected) as cluster:
+            # Imported late, so that the embedded node starts in the meantime.
+            from agentnode.hosting.redeploying import redeploying
+            from agentnode.hosting.worker import Started, working
+            from agentnode.worker.pause_guard import PauseGuard
 
             def start(latest: Registry) -> AbstractAsyncContextManager[Started]:
                 return working(latest, self._config(latest, options), cluster, is_server=is_server)

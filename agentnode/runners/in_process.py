@@ -34,6 +34,7 @@ from agentnode.base.outcome import (
     members_of,
     text_of,
 )
+from agentnode.base.scripts import note_applications
 from agentnode.errors import PayloadMismatchError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import set_current_context
@@ -76,6 +77,7 @@ class RegistryRunner:
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
+        note_applications([getattr(one.function, "__module__", "") for one in registry])
 
     def handler_of(self, held: HeldTask) -> Handler | None:
         """Return the handler for a task, if there is one."""

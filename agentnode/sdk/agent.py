@@ -27,11 +27,14 @@ from agentnode.sdk.subscriptions import check_subscription, default_name
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
 from coord.client import Client, CoordError, Credentials
 from coord.client.mailboxes.types import check_mailbox
+from coord.embedded.directory import StoreError
 
 if TYPE_CHECKING:
     from agentnode.hosting.host import Host
 
 Context = AsyncTaskContext
+
+_EXPECTED = (CoordError, ClusterUnreachableError, WorkerRefusedError, StoreError, KeyboardInterrupt)
 
 
 class Agent:
@@ -88,7 +91,7 @@ class Agent:
         """
         try:
             result: R = self._host.run(function, args, kwargs, id)
-        except (CoordError, ClusterUnreachableError, WorkerRefusedError) as error:
+        except _EXPECTED as error:
             # The message has the handler's frames, which those of the event loop would bury.
             error.__traceback__, error.__suppress_context__ = None, True
             raise

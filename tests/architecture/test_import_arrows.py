@@ -299,7 +299,7 @@ FOLDER_ORDER = {
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
         *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),
     ),
-    "agentnode": ("process", "worker", "runners", "sdk", "handler", "replay", "base"),
+    "agentnode": ("hosting", "process", "worker", "runners", "sdk", "handler", "replay", "base"),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
 ENTRY_POINTS = {
@@ -308,6 +308,8 @@ ENTRY_POINTS = {
     *("coord.core.legacy", "coord.core.machine", "coord.core.restore", "coord.core.snapshot"),
     "coord.core.reserves",
 }
+# The only import against the order: `Agent.run` and `Agent.serve` start a worker.
+UPWARD_IMPORT = ("agentnode.sdk.agent", "agentnode.hosting.host")
 # Every domain may import these, although they name the types of domains up to the given one.
 JOINING_MODULES = {
     "coord.core.domain": "coord.core.sessions",
@@ -472,6 +474,7 @@ def depth(package: str, module: str) -> int:
 
 
 def upward_imports(package: str, module: str, imported: Iterable[str]) -> list[str]:
+    imported = [name for name in imported if (module, name) != UPWARD_IMPORT]
     within = (name for name in imported if f"{name}.".startswith(f"{package}."))
     highest = depth(package, JOINING_MODULES.get(module, module))
     return sorted(name for name in within if depth(package, name) < highest)

@@ -21,7 +21,7 @@ from langgraph.checkpoint.serde import jsonplus
 from langgraph.checkpoint.serde._msgpack import SAFE_MSGPACK_TYPES
 from pydantic import BaseModel
 
-from agentnode.base.scripts import current_module
+from agentnode.handler.adapters import current_module
 
 Name = tuple[str, ...]  # a module and a class
 

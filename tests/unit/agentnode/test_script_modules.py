@@ -7,6 +7,7 @@ from types import ModuleType
 
 import pytest
 
+from agentnode import Registry, RegistryRunner
 from agentnode.base import scripts
 from agentnode.replay.failures import rebuild, record_of
 
@@ -31,8 +32,11 @@ def loaded_as(name, file="/srv/shop/desk.py"):
     module.__file__ = file
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sys.modules, name, module)
-        patch.setattr(scripts, "_applications", {*scripts._applications, name})
+        patch.setattr(scripts, "_applications", {*scripts._applications})
         exec(SOURCE, vars(module))
+        registry = Registry()
+        registry.task()(module.local)
+        RegistryRunner(registry)
         yield module
 
 
