@@ -17,6 +17,7 @@ from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runs import Run, run_of
+from agentnode.hosting.threads import DaemonExecutor
 from agentnode.sdk.connections import Connections, start_test_worker
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
@@ -66,6 +67,7 @@ class Host:
         else:
             # With a factory, the runner leaves the thread's current event loop alone.
             with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+                runner.get_loop().set_default_executor(DaemonExecutor(_COROUTINE_SLOTS))
                 return runner.run(self._run(run))
         return asyncio.run_coroutine_threadsafe(work, loop).result()
 

@@ -77,7 +77,7 @@ class _Survey:
             and "PARKED" in reasons
         ):
             self.parked = FailedPreconditionError(
-                f"{ref} cannot continue with this code: {why.summary}\nTo start over instead, use "
+                f"this code cannot continue the run. {why.summary}\nTo start over instead, use "
                 f"a new id, or run `coord task cancel {ref.id}` if the call has none.",
                 "PARKED",
                 {"task_id": ref.id},
@@ -88,7 +88,7 @@ class _Survey:
                 command = shlex.join(["coord", "task", "approve", ref.id, one.name])
                 self.waits[ref, one.request_id] = f"{ref} is waiting for approval: {command}"
             if not approvals and not (children and "WAITING" in reasons):
-                self.waits.setdefault(reasons, f"{ref}: {why.summary}")
+                self.waits.setdefault(reasons, why.summary)
         return children
 
     async def _workflow(self, ref: Ref) -> list[Ref]:
@@ -103,5 +103,5 @@ class _Survey:
         waiting = tuple(one.name for one in nodes if one.kind == "wait" or one.asks)
         if waiting or found.queued or found.state is WorkflowState.PAUSED:
             why = await self._client.workflows.explain(ref.id)
-            self.waits[found.state, waiting] = f"{ref}: {why.summary}"
+            self.waits[found.state, waiting] = why.summary
         return parts
