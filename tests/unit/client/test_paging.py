@@ -126,9 +126,11 @@ async def test_a_command_says_when_its_listing_is_cut(cluster: LocalCluster, cap
 
     async def run(line: str, limit: int):
         capsys.readouterr()
-        await Shell(cluster.endpoints).coord(*line.split(), "--limit", str(limit), "-o", "json")
+        await Shell(cluster.client.endpoints).coord(
+            *line.split(), "--limit", str(limit), "-o", "json"
+        )
         out, err = capsys.readouterr()
-        document = json.loads(out)
+        document = json.loads(re.sub(r'_ms": ?\d+', '_ms": 0', out))  # ages grow between commands
         return next(iter(document.values())), bool(document.get("more")), err
 
     for line in (
