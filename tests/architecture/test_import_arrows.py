@@ -168,7 +168,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
         "coord.terminal",
     ),
-    "coord.web": ("coord.client", "coord.clock", "coord.security", "coord.workflow"),
+    "coord.web": (
+        "coord.client",
+        "coord.clock",
+        "coord.ratelimit",
+        "coord.security",
+        "coord.workflow",
+    ),
     "coord.web.serve": (
         "coord.client",
         "coord.localcluster",
