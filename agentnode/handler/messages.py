@@ -59,8 +59,8 @@ from coord.client.mailboxes.types import (
     request_failure,
     request_id_in,
 )
-from coord.client.tasks.baggage import BAGGAGE_HEADER
 from coord.records import dataclass
+from coord.tracing.baggage import BAGGAGE_HEADER
 
 T = TypeVar("T")
 

@@ -1386,8 +1386,10 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
     ),
     (
         K.FORK_TASK,
-        journal_pb2.ForkTaskRequest(header=HEADER, task_id="t1", trace=_TRACE),
-        ForkTask("t1", 0, trace=_TRACE_VALUE),
+        journal_pb2.ForkTaskRequest(
+            header=HEADER, task_id="t1", trace={**_TRACE, "baggage": "id=7"}
+        ),
+        ForkTask("t1", 0, trace=f"{_TRACE_VALUE}\nid=7"),
     ),
 ]
 """Those that came with feature level 8."""

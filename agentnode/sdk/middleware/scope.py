@@ -13,7 +13,7 @@ from agentnode.replay.run import Run
 from agentnode.sdk.middleware.chain import Interrupted, Seen
 from agentnode.sdk.middleware.layers import Variables
 from agentnode.sdk.middleware.operation import Middleware, Operation
-from coord.client.tasks.baggage import decode_baggage
+from coord.tracing.baggage import decode_baggage
 
 
 class MiddlewareFailed(BaseException):

@@ -11,7 +11,7 @@ from agentnode.sdk.middleware.chain import Chain, Interrupted, log_failure
 from agentnode.sdk.middleware.layers import bound
 from agentnode.sdk.middleware.operation import Middleware, Operation
 from agentnode.sdk.middleware.scope import AttemptScope, current_scope
-from coord.client.tasks.baggage import CLEARED, encode_baggage, with_baggage
+from coord.tracing.baggage import CLEARED, encode_baggage, with_baggage
 
 _T = TypeVar("_T")
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from coord.client.tasks.baggage import outgoing_baggage
 from coord.client.types import SubmittedTask
 from coord.client.workflow_types import StartedWorkflow
 from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
 from coord.tracing.active import active_tracer
+from coord.tracing.baggage import outgoing_baggage
 from coord.tracing.conventions import messaging
 
 if TYPE_CHECKING:

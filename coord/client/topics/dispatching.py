@@ -9,7 +9,6 @@ from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.task_spec import TaskSpec
-from coord.client.tasks.baggage import BAGGAGE_HEADER
 from coord.client.tasks.convert import spec_message
 from coord.client.tasks.tasks import SUBMIT
 from coord.client.topics.types import Delivery
@@ -17,6 +16,7 @@ from coord.client.transport.errors import FailedPreconditionError
 from coord.pb.common_pb2 import TraceContext
 from coord.pb.task_pb2 import SubmitRequest
 from coord.pb.workflow_pb2 import CommittedAck
+from coord.tracing.baggage import BAGGAGE_HEADER
 
 _LEVEL: Final = 9
 
