@@ -56,23 +56,24 @@ class Deadline:
     """The moment `at_s` on the monotonic clock. `timeout_ms` is how far away it was when the
     deadline was made."""
 
-    __slots__ = ("_unpaused_s", "timeout_ms")
+    __slots__ = ("_at_s", "_paused_s", "timeout_ms")
 
     def __init__(self, timeout_ms: int) -> None:
         if timeout_ms <= 0:
             raise ValueError(f"timeout_ms must be positive, not {timeout_ms}")
         self.timeout_ms = timeout_ms
-        self._unpaused_s = clock.now_s() + timeout_ms / 1_000 - clock.paused_s
+        self._paused_s = clock.paused_s
+        self._at_s = clock.now_s() + timeout_ms / 1_000
 
     @property
     def at_s(self) -> float:
         """The deadline, postponed by the pauses since it was set."""
-        return self._unpaused_s + clock.paused_s
+        return self._at_s + (clock.paused_s - self._paused_s)
 
     @property
     def remaining_s(self) -> float:
         """The seconds that are left; 0.0 when the time is over."""
-        return max(0.0, self._unpaused_s + clock.paused_s - clock.now_s())
+        return max(0.0, self.at_s - clock.now_s())
 
     @property
     def remaining_ms(self) -> int:

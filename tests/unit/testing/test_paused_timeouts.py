@@ -24,6 +24,7 @@ from tests.support.virtual_time import on_virtual_time
 @on_virtual_time
 async def test_a_pause_postpones_a_timeout(level, option, paused_ms, ends_s):
     async with local_node(level=level) as node, Client(node.address) as client:
+        await client.cluster.raise_level(level)
         await client.tasks.submit("q", b"", **{option: 2_000})
         (claim,) = await client.tasks.claim(["q"], lease_ttl_ms=10_000)
         for pause_ms in (paused_ms, 0):
