@@ -1,0 +1,108 @@
+"""Each kind of process loads only what it needs, and nothing slow once its event loop runs."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+import agentnode
+from bench.profiling.startup import PROGRAMS, ROOT
+
+SERVER = {"coord.core", "coord.rpc", "cryptography", "prometheus_client"}
+UNWANTED = {
+    "coord --help": {*SERVER, "grpc", "asyncio", "rich", "coord.client", "coord.cli.tasks"},
+    "import agentnode": {*SERVER, "grpc", "asyncio", "pydantic", "importlib.metadata"},
+    "application": {*SERVER, "typer"},
+    "coord task": {*SERVER, "agentnode", "structlog", "coord.cli.workflows.workflow"},
+    "coord workflow": {*SERVER, "agentnode", "structlog", "coord.workflow.forms"},
+    "worker": SERVER,
+    "lease keeper": {*SERVER, "agentnode.sdk", "pydantic", "structlog"},
+    "node": {"agentnode", "coord.client", "prometheus_client"},
+}
+RARELY_NEEDED = {"jsonschema", "regex", "ruamel.yaml", "starlette", "opentelemetry"}
+QUICK = ("coord --help", "import agentnode", "application")
+
+
+def python(*arguments: str) -> subprocess.CompletedProcess[str]:
+    env = {name: value for name, value in os.environ.items() if not name.startswith("GRPC_")}
+    done = subprocess.run(
+        [sys.executable, *arguments], cwd=ROOT, env=env, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr[-2000:]
+    return done
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(one, marks=() if one in QUICK else pytest.mark.slow) for one in PROGRAMS]
+)
+def test_a_process_loads_only_what_it_needs(name):
+    trace = python("-v", *PROGRAMS[name]).stderr
+    loaded = set(re.findall(r"^import '([\w.]+)'", trace, re.MULTILINE))
+    assert "coord.moved" in loaded
+    assert not loaded & (UNWANTED[name] | RARELY_NEEDED)
+
+
+FIRST_RUN = """
+import asyncio, sys
+import agentnode
+from coord.testing import LocalCluster
+
+agent = agentnode.Agent()
+
+@agent.task()
+async def double(ctx: agentnode.Context, number: int) -> int:
+    return await ctx.step(lambda: 2 * number)
+
+@agent.workflow()
+def review():
+    return agentnode.approve("How many?", answer=int)
+
+async def main():
+    async with LocalCluster() as cluster:
+        before = set(sys.modules)
+        cluster.work(agent)
+        assert await agentnode.gather(await double.submit(2)) == [4]
+        assert review.definition
+        return set(sys.modules) - before
+
+print(*asyncio.run(main()))
+"""
+
+
+@pytest.mark.slow
+def test_the_first_task_and_workflow_import_nothing_slow_on_the_event_loop():
+    late = python("-c", FIRST_RUN).stdout.splitlines()[-1].split()
+    assert [one for one in late if one.partition(".")[0] not in sys.stdlib_module_names] == []
+
+
+def test_the_package_behaves_as_if_it_were_loaded():
+    program = """
+import gc, os, agentnode
+assert os.environ["GRPC_ENABLE_FORK_SUPPORT"] == "0"
+frozen = gc.get_freeze_count()
+names = dir(agentnode)
+from agentnode import *
+assert {"Agent", "Client"} < set(agentnode.__all__) <= set(names) & set(globals())
+assert agentnode.errors.PermanentError is PermanentError
+assert agentnode.registry.Registry is Registry
+assert not hasattr(agentnode, "Agnet")
+assert gc.isenabled() and gc.get_freeze_count() <= frozen
+"""
+    python("-c", program)
+
+
+def test_applications_import_everyday_names_from_agentnode():
+    programs = [path.read_text(encoding="utf-8") for path in ROOT.glob("examples/**/*.py")]
+    for page in ROOT.glob("docs/guides/**/*.md"):
+        programs += page.read_text(encoding="utf-8").split("```")
+    imports = [
+        set(re.findall(r"\w+", names))
+        for text in programs
+        if "from agentnode import" in text
+        for names in re.findall(r"^from coord.client import (\([^)]*\)|.*)", text, re.MULTILINE)
+    ]
+    assert not [names for names in imports if names <= set(agentnode.__all__)]
