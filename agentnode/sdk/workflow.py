@@ -115,6 +115,8 @@ class WorkflowFunction(Generic[P, R]):
         self._keys = keys_of_workflow(options, self._signature.names)
         self._budget = budget
         self._registry = registry
+        # The first start compiles the definition on an event loop, where this import is too slow.
+        import_module("coord.workflow.schemas")
         if registry is not None:
             registry._add_workflow(name, self._discard_graph)
 
@@ -122,8 +124,6 @@ class WorkflowFunction(Generic[P, R]):
         """A notebook has replaced a function, whose options and types the graph may contain."""
         for cached in ("definition", "_drawn"):
             vars(self).pop(cached, None)
-        # The first start compiles the definition on an event loop, where this import is too slow.
-        import_module("coord.workflow.schemas")
 
     def __repr__(self) -> str:
         return f"<workflow {self.name!r}>"

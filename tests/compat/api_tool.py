@@ -78,8 +78,10 @@ def describe(value: Any, *, constructor: bool = True) -> dict[str, Any]:
         bases = [base.__name__ for base in value.__mro__[1:-1] if base.__name__[0] != "_"]
         found: dict[str, Any] = {"bases": bases, "attributes": attributes(value)}
         if constructor and not issubclass(value, enum.Enum) and not is_typeddict(value):
+            # The signature of a deferred Pydantic model depends on whether it has been used.
+            is_deferred = getattr(value, "model_config", {}).get("defer_build")
             try:
-                found["parameters"] = parameters(value)
+                found["parameters"] = parameters(value.__init__ if is_deferred else value)
             except ValueError:  # an exception with the built-in constructor
                 found["parameters"] = [["args", REST]]
         return found

@@ -61,6 +61,7 @@ LONG_FOLDERS = tuple(
 # Exceptions, which only `--long` runs
 ON_REQUEST = (
     # These take minutes.
+    "tests/deploy/test_install_commands.py::*",
     "tests/adapters/*/test_durability.py::*",
 )
 # Compatibility with released programs and data is tested in every run.
