@@ -149,7 +149,7 @@ class Cluster:
         except UnimplementedError:  # during an upgrade, another node may support it
             for member in (await self.status(timeout_ms=timeout_ms)).members:
                 if member.reachable:
-                    node = self._core.caller.discovery.connection(member.address)
+                    node = self._core.caller.discovery.connection(self._address_of(member))
                     with contextlib.suppress(UnimplementedError, UnavailableError):
                         return _diagnoses(await node.call(DIAGNOSE, request, deadline.remaining_s))
             raise
@@ -308,11 +308,15 @@ class Cluster:
         finally:
             await connection.close()
 
+    def _address_of(self, member: MemberStatus | Member) -> str:
+        """The node of an embedded store advertises no address, and is the only endpoint."""
+        return member.address or self._core.caller.discovery.addresses[0]
+
     async def _digest(self, member: MemberStatus, index: int, timeout_s: float) -> NodeDigest:
         wait_ms = min(DIGEST_WAIT_MS, int(timeout_s * 900))
         request = pb.NodeDigestRequest(min_applied_index=index, wait_ms=wait_ms)
         try:
-            async with self._new_connection(member.address) as connection:
+            async with self._new_connection(self._address_of(member)) as connection:
                 reply = await connection.call(NODE_DIGEST, request, timeout_s)
         except CoordError as error:
             return NodeDigest(member.id, member.address, 0, 0, "", error)

@@ -18,6 +18,8 @@ CONTROL: Final = "control.sock"
 DATA: Final = "data"
 OWNERS: Final = "owners"
 
+GONE: Final = "it was deleted or moved while in use; restart the program"
+
 _HARMLESS: Final = frozenset({"lost+found", ".DS_Store", ".gitignore", ".gitkeep"})
 
 

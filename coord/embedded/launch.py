@@ -16,7 +16,7 @@ import time
 from io import FileIO
 from typing import Final
 
-from coord.embedded.directory import CONTROL, LOCK, LOG, Directory
+from coord.embedded.directory import CONTROL, GONE, LOCK, LOG, Directory
 from coord.embedded.owners import closed_on_fork, try_lock
 from coord.embedded.sockets import short_path
 from coord.embedded.spawning import NodeProcess, take_preloaded
@@ -36,7 +36,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
     deadline_s = time.monotonic() + _START_TIMEOUT_S
     while time.monotonic() < deadline_s:
         if not directory.is_in_place():
-            raise directory.error("it was deleted or moved while in use; restart the program")
+            raise directory.error(GONE)
         preloaded = take_preloaded()
         with contextlib.ExitStack() as on_failure:
             link = on_failure.enter_context(closed_on_fork(socket.socket(socket.AF_UNIX)))

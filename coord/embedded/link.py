@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from threading import Thread
 from typing import Final
 
-from coord.embedded.directory import LOG, Directory, StoreError
+from coord.embedded.directory import DATA, GONE, LOG, Directory, StoreError
 from coord.embedded.launch import connect
 
 _MAX_CRASHES: Final = 10
@@ -60,6 +60,8 @@ class Link:
                 raise self.directory.error(
                     f"its node keeps failing; see {self.directory.path / LOG}"
                 )
+            if crashes and not (self.directory.path / DATA).exists():
+                raise self.directory.error(GONE)
             self._use_one_node()
             now_s = time.monotonic()
             crashes = [at_s for at_s in (*crashes, now_s) if now_s - at_s < _CRASH_WINDOW_S]

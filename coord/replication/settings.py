@@ -32,6 +32,7 @@ class ReplicaSettings:
     transfer_s: float = 3.0
     replay_entries: int = 1_000  # with more to apply, a node leaves leadership to others
     snapshot_entries: int = 100_000
+    cheap_snapshot_entries: int = 0  # the same while the state is small; 0: derived
     snapshot_bytes: int = 256 * MEBIBYTE
     max_log_bytes: int = 1024 * MEBIBYTE  # then nothing is accepted that makes the state larger
     log_memory_bytes: int = 48 * MEBIBYTE  # older commands are read from the WAL when needed

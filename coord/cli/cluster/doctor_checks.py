@@ -368,6 +368,9 @@ def _certificates(evidence: Evidence) -> Iterator[Result]:
     now_ms, month_ms = evidence.now_ms, 30 * DAY_MS
     secured = [one for one in evidence.reachable if one.secured]
     if not secured:
+        if [one.address for one in evidence.reachable] == [""]:
+            yield Result(Status.OK, "not needed; the embedded store has no network port")
+            return
         if not all(_is_loopback(one.address) for one in evidence.reachable):
             advice = "Anyone who can connect has full access. Enable TLS with `coord init`."
             yield Result(Status.WARNING, "the cluster does not use TLS", advice)

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -24,7 +25,7 @@ from coord.node.wiping import attach_wiper
 from coord.pb.session_pb2 import CloseSessionRequest
 from coord.replication.election import ElectionTimes
 from coord.replication.host.replicator import PySyncObjReplicator
-from coord.replication.port import Member, ReplicationError, StateMachine
+from coord.replication.port import Member, ReplicationError, StateMachine, WriteBlock
 from coord.replication.settings import MEBIBYTE, ReplicaSettings, ReplicationConfig
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.runtime.cluster_clock import ClusterClock
@@ -35,6 +36,8 @@ from coord.wal.filesystem import OsFileSystem
 
 _CLUSTER_ID: Final = "coord"
 _NODE_ID: Final = "embedded"
+_FINISH_S: Final = 5.0
+_POLL_S: Final = 0.02
 
 # Every start reads the log, and no follower needs it, so it is kept short.
 _REPLICATION: Final = ReplicationConfig(
@@ -46,7 +49,7 @@ _REPLICATION: Final = ReplicationConfig(
     replica=ReplicaSettings(
         election=ElectionTimes(fast_min_s=0, fast_max_s=0),
         max_entry_bytes=9 * MEBIBYTE,
-        snapshot_entries=10_000,
+        cheap_snapshot_entries=500,
         snapshot_bytes=64 * MEBIBYTE,
         log_memory_bytes=16 * MEBIBYTE,
         keep_entries=1,
@@ -87,10 +90,13 @@ class EmbeddedNode:
     async def start(self, launched_ms: int) -> None:
         """Recover and serve. `launched_ms` is the Unix time at which this process started."""
         server = self._server
+        if not os.path.exists(DATA):  # noqa: ASYNC240 - nothing is served yet
+            with contextlib.suppress(OSError):  # the parent may be unreadable
+                OsFileSystem().fsync_dir("..")
         await self._replicator.start()
         await server.history.start()
-        wiper = attach_wiper(server, self._replicator, Path(DATA))
-        self._wiping = asyncio.create_task(wiper.run(), name="wiper")
+        self._wiper = attach_wiper(server, self._replicator, Path(DATA))
+        self._wiping = asyncio.create_task(self._wiper.run(), name="wiper")
         server.leadership.refresh()
         while not server.leadership.is_leader:
             await server.leadership.wait_for_change(1)
@@ -128,10 +134,22 @@ class EmbeddedNode:
                 SessionKind.CLOSE_SESSION, raw, CloseSession(session_id), namespace=namespace
             )
 
+    @property
+    def is_disk_full(self) -> bool:
+        return self._replicator.write_block_reason == WriteBlock.DISK_FULL
+
+    def _is_busy(self) -> bool:
+        _, wiping, problem = self._wiper.status()
+        return self._replicator.is_taking_snapshot or bool(wiping and not problem)
+
     async def stop(self) -> None:
         """Close the files. The gRPC server ends with the process: stopping it would make a
         client with an open connection print a GOAWAY message."""
         await self.close_dead_sessions()
+        # Otherwise, a store with only short-lived users would never finish a snapshot or a wipe.
+        until_s = time.monotonic() + _FINISH_S
+        while self._is_busy() and time.monotonic() < until_s:  # noqa: ASYNC110 - has no event
+            await asyncio.sleep(_POLL_S)
         self._wiping.cancel()
         self._server.refuse_calls()
         await self._server.history.stop()

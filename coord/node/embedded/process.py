@@ -13,10 +13,11 @@ from typing import Final, NoReturn
 import structlog
 
 from coord.codec.errors import UnknownCommandError
-from coord.embedded.directory import LOCK, LOG
+from coord.embedded.directory import GONE, LOCK, LOG
 from coord.embedded.launch import READY
 from coord.node.connections import allow_many_files
 from coord.node.embedded.node import EmbeddedNode
+from coord.replication.port import WriteBlock, WriteBlockedError
 from coord.runtime.logs import set_up_logs
 
 MAX_LOG_BYTES: Final = 1024 * 1024
@@ -55,7 +56,7 @@ class _Process:
         await self._joined.wait()  # the launching process, which must learn of a failure
         try:
             self._check_files()
-            await self._node.start(launched_ms)
+            await self._start(launched_ms)
             log.info("node.serving", pid=os.getpid())
             while not self._unused.is_set():
                 await self._check()
@@ -64,6 +65,14 @@ class _Process:
             self._fail(error)
         log.info("node.stopped")
         self._exit(0)
+
+    async def _start(self, launched_ms: int) -> None:
+        starting = asyncio.create_task(self._node.start(launched_ms))
+        while not starting.done():
+            if self._node.is_disk_full:  # the node would wait for space indefinitely
+                raise WriteBlockedError(WriteBlock.DISK_FULL)
+            await asyncio.wait({starting}, timeout=_CHECK_S)
+        starting.result()
 
     async def _serve_user(self, reader: asyncio.StreamReader, user: asyncio.StreamWriter) -> None:
         self._users.add(user)
@@ -106,7 +115,7 @@ class _Process:
 
     def _check_files(self) -> None:
         if not self._is_in_place():
-            raise OSError("it was deleted or moved while in use; restart the program")
+            raise OSError(GONE)
         if os.fstat(2).st_size > MAX_LOG_BYTES:
             with contextlib.suppress(OSError):
                 os.replace(LOG, f"{LOG}.1")
@@ -139,6 +148,8 @@ def _send(user: asyncio.StreamWriter, line: str) -> None:
 
 
 def _explain(error: BaseException) -> str:
+    if isinstance(error, WriteBlockedError):
+        return "the disk is full; free some space, and try again"
     # A snapshot from a newer version has no error class of its own.
     if isinstance(error, UnknownCommandError) or "upgrade this node" in str(error):
         return "a newer version of coord wrote it; upgrade coord (the data is intact)"

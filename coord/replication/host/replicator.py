@@ -316,6 +316,11 @@ class PySyncObjReplicator:
         else:
             self._driver.running_loop().call_soon(self._links.require_level, level)
 
+    @property
+    def is_taking_snapshot(self) -> bool:
+        replica = self._driver.active
+        return replica is not None and replica.snapshots.is_taking
+
     def wipe(self, with_log: bool) -> Callable[[], bool]:
         """Start to replace the snapshots, and optionally the log, with a new snapshot. Return a
         function that reports whether the old files are gone. The node must have started."""

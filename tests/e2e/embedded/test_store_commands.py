@@ -29,6 +29,7 @@ def test_commands_start_a_stopped_store_and_say_so(site: Site, capsys: Capture) 
     assert coord_here(capsys, "kv", "get", "key").stdout.count("value") == 1
     assert json.loads(coord_here(capsys, "status", "-o", "json").stdout)["leader"] == "embedded"
     assert coord_here(capsys, "digest").returncode == 0
+    assert "has no network port" in coord_here(capsys, "doctor").stdout
     addresses = [f"--{name}=127.0.0.1:{free_port()}" for name in ("address", "peer-address")]
     assert "only one member" in coord_here(capsys, "member", "add", "n2", *addresses).stderr
     assert Client().endpoints == ("127.0.0.1:7400",)

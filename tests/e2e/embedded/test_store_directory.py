@@ -117,3 +117,27 @@ def test_unusable_directories_are_explained(site: Site, monkeypatch: pytest.Monk
     shutil.rmtree(site.path.parent)
     with pytest.raises(StoreError, match="working directory was deleted"):
         use_store()
+
+
+FULL_DISK = """
+import errno
+from coord.wal.filesystem import _OsAppendFile
+
+def write(*_):
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+_OsAppendFile.write = write
+"""
+
+
+@pytest.mark.long
+async def test_a_full_disk_is_reported_and_loses_nothing(site: Site) -> None:
+    async with use_store() as store, Client(store.endpoint) as client:
+        await client.kv.put("key", b"value")
+    close_stores()
+    site.patch_nodes(FULL_DISK)
+    with pytest.raises(StoreError, match=r"\.coord: .*(disk is full|space)"), use_store():
+        pass
+    site.patch_nodes("")
+    async with use_store() as store, Client(store.endpoint) as client:
+        assert (await client.kv.get("key")).value == b"value"

@@ -104,7 +104,7 @@ async def test_a_thousand_tasks_and_large_values_survive_snapshots(site: Site) -
         await client.tasks.submit_many([TaskSpec("many", b"")] * 1_000)
         for _ in range(1_000):
             assert await client.tasks.claim(["many"], lease_ttl_ms=HOUR_MS)
-        await eventually(lambda: list(site.path.glob("data/snapshots/*.snap")))
+        await eventually(lambda: list(site.path.glob("data/snapshots/*.snapshot")))
     close_stores()
     async with use_store() as store, Client(store.endpoint) as client:
         tasks = await client.tasks.list(queue="many")
@@ -172,3 +172,34 @@ async def test_a_preloaded_node(site: Site, capfd: pytest.CaptureFixture[str], f
     else:
         assert printed == "42\n"
         assert (int((site.path / "node.lock").read_text()) == node.pid) == (fate == "used")
+
+
+SLEEPER = """
+from datetime import timedelta
+from agentnode import Agent, Context
+
+agent = Agent()
+
+@agent.task()
+async def nap(ctx: Context) -> str:
+    await ctx.sleep(timedelta(hours=1))
+    return "awake"
+
+print(agent.run(nap, id="nap"))
+"""
+
+
+@pytest.mark.long
+async def test_a_script_that_sleeps_for_an_hour_finishes_the_next_day(site: Site) -> None:
+    site.path.with_name("app.py").write_text(SLEEPER)
+    script = site.python("app.py")
+    async with use_store() as store, Client(store.endpoint) as client, asyncio.timeout(90):
+        while [one.state for one in await client.tasks.list()] != [TaskState.SUSPENDED]:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    node = site.node()
+    script.kill()
+    close_stores()
+    await until_ended(node)
+    site.patch_nodes(TOMORROW)
+    async with use_store():
+        assert line_of(site.python("app.py")) == "awake"

@@ -84,6 +84,10 @@ class SnapshotExchange:
 
     # Taking snapshots
 
+    @property
+    def is_taking(self) -> bool:
+        return self._taker.busy
+
     def take_if_due(self) -> None:
         """Begin to take a snapshot if enough has been written since the last one, or if it would
         free the space of values."""
@@ -144,6 +148,7 @@ class SnapshotExchange:
         A node that replays a long log is of little use, and slow to lead. While it does, a snapshot
         would only delay it, and be outdated when it has caught up."""
         fewest = max(FEWEST_ENTRIES, self._settings.snapshot_entries // 10)
+        fewest = self._settings.cheap_snapshot_entries or fewest
         if (
             entries < fewest
             or self._log.last_index - self._engine.applied_index > CATCHING_UP_ENTRIES
