@@ -159,20 +159,6 @@ def test_network_policies_admit_only_named_sources(tmp_path: Path) -> None:
     assert rules["coord-node"][0]["from"] == [{"podSelector": nodes}]
 
 
-def test_the_default_policy_closes_the_peer_port_and_reopens_nothing(tmp_path: Path) -> None:
-    policy = only(render(*REQUIRED), "NetworkPolicy")
-    peers, anyone = policy["spec"]["ingress"]
-    assert peers["from"] == [{"podSelector": policy["spec"]["podSelector"]}]
-    ranges = [range(one["port"], one.get("endPort", one["port"]) + 1) for one in anyone["ports"]]
-    assert set(range(1, 65_536)).difference(*ranges) == {7500}
-    chart = shutil.copytree(CHART, tmp_path / "chart")
-    file = chart / "templates/networkpolicy.yaml"
-    file.write_text(re.sub(r"lookup [^)]*", '.Files.Get "live.json" | fromJson', file.read_text()))
-    for live in policy, {"metadata": {"name": "deny-all"}}:
-        (chart / "live.json").write_text(json.dumps({"items": [live]}))
-        assert ("NetworkPolicy" in helm("template", "coord", chart, *REQUIRED)) == (live is policy)
-
-
 def test_numbers_ipv6_and_the_condition_of_a_parent_chart(tmp_path: Path) -> None:
     (values := tmp_path / "values.yaml").write_text(
         "{image: {tag: 20261228}, podAnnotations: {port: 7600}, ipv6: true, enabled: true}"

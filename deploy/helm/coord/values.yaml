@@ -124,9 +124,6 @@ podMonitor:
   labels: {}
 
 networkPolicy:
-  # Without `enabled`: admits only nodes to the peer port, and everyone to their other ports.
-  # Turn it off if you restrict the nodes with policies of your own.
-  protectPeers: true
   # Admits only this release's pods and the sources below, each a `from` list of a NetworkPolicy.
   enabled: false
   # To the nodes' client port.

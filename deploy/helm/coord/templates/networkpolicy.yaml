@@ -39,31 +39,4 @@ spec:
     {{- end }}
 {{- end }}
 {{- end }}
-{{- else if $policy.protectPeers }}
-{{- /* Policies add up, so this one would reopen ports that another policy has closed. */}}
-{{- $isAlone := true }}
-{{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "").items }}
-{{- if ne (dig "metadata" "labels" "app.kubernetes.io/name" "" .) "coord" }}
-{{- $isAlone = false }}
-{{- end }}
-{{- end }}
-{{- if $isAlone }}
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: {{ .Release.Name }}-node
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "coord.selector" (list . "node") | nindent 4 }}
-spec:
-  podSelector:
-    matchLabels: {{- include "coord.selector" (list . "node") | nindent 6 }}
-  policyTypes: [Ingress]
-  ingress:
-    - ports: [{port: 7500}]
-      from:
-        - podSelector:
-            matchLabels: {{- include "coord.selector" (list . "node") | nindent 14 }}
-    # The ranges are for sidecars. The single ports are for network plugins that ignore endPort.
-    - ports: [{port: 7400}, {port: 7600}, {port: 1, endPort: 7499}, {port: 7501, endPort: 65535}]
-{{- end }}
 {{- end }}
