@@ -14,7 +14,7 @@ import threading
 from collections.abc import Awaitable
 from typing import Final
 
-from agentnode.runners.process_client import SILENT_LEASES, SILENT_S
+from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.worker.debuggers import UntracedThread, is_at_breakpoint
 from agentnode.worker.worker import Worker
 from coord import clock

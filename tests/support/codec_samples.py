@@ -280,11 +280,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER,
             items=[
                 task_pb2.HeartbeatItem(
-                    task_id="t1",
-                    fencing_token=2,
-                    checkpoint=b"c",
-                    progress_permille=30,
-                    paused_ms=7,
+                    task_id="t1", fencing_token=2, checkpoint=b"c", progress_permille=30
                 ),
                 task_pb2.HeartbeatItem(
                     task_id="t2", fencing_token=3, checkpoint=b"", progress_permille=0
@@ -294,7 +290,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         ),
         HeartbeatTasks(
             [
-                HeartbeatItem("t1", 2, b"c", 30, 7),
+                HeartbeatItem("t1", 2, b"c", 30),
                 HeartbeatItem("t2", 3, b"", 0),
                 HeartbeatItem("t3", 4, None, None),
             ]
@@ -1399,6 +1395,9 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
     first += DECLARER_FIELDS
+    paused = task_pb2.HeartbeatRequest(header=HEADER)
+    paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)
+    first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 
