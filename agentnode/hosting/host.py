@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import socket
 import sys
 import traceback
@@ -15,6 +16,7 @@ from agentnode.config import WorkerConfig
 from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
+from agentnode.hosting.interrupts import interruptible
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runs import Run, run_of
 from agentnode.hosting.threads import DaemonExecutor
@@ -68,7 +70,7 @@ class Host:
             # With a factory, the runner leaves the thread's current event loop alone.
             with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
                 runner.get_loop().set_default_executor(DaemonExecutor(_COROUTINE_SLOTS))
-                return runner.run(self._run(run))
+                return runner.run(interruptible(self._run(run), signal.getsignal(signal.SIGINT)))
         return asyncio.run_coroutine_threadsafe(work, loop).result()
 
     async def _run(self, run: Run) -> Any:

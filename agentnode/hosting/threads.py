@@ -1,4 +1,4 @@
-"""The default executor under `Agent.run`, in which coroutines run their blocking steps.
+"""The default executor under `Agent.run`, which `asyncio.to_thread` uses.
 
 Both asyncio and the interpreter join the threads of a standard pool, so Ctrl-C would wait for a
 step whose result can no longer be recorded."""
