@@ -66,7 +66,7 @@ def test_the_installation_page_works_with_the_pip_of_python_3_11(version, tmp_pa
     output_of(*uv, "pip", "install", "--python", venv, f"pip=={version}", *PROJECT["dependencies"])
 
     page = (ROOT / "docs/operations/install.md").read_text(encoding="utf-8")
-    page = page.replace("https://HOST/REPOSITORY.git", clone.as_uri())
+    page = page.replace("https://HOST/REPOSITORY.git", f"file://localhost{clone}")
     commands = dict.fromkeys(commands_in(page.replace("VERSION", PROJECT["version"])))
     assert len(commands) >= 7
     for command in commands:
