@@ -17,7 +17,16 @@ _MIN_PERIOD_S: Final = 0.5
 _MAX_PERIOD_S: Final = 5.0
 _MAX_EXAMINED: Final = 50
 _PROGRESSING: Final = frozenset(
-    {"RUNNING", "FINISHED", "NEXT", "BEHIND", "NO_FREE_SLOT", "BACKOFF", "GIVEN_BACK"}
+    {
+        "RUNNING",
+        "FINISHED",
+        "NEXT",
+        "BEHIND",
+        "NO_FREE_SLOT",
+        "WORKERS_AT_CAPACITY",
+        "BACKOFF",
+        "GIVEN_BACK",
+    }
 )
 
 

@@ -98,6 +98,7 @@ from coord.client.scheduling_types import (
     ResourceInfo,
     WorkerExplanation,
     WorkerInfo,
+    WorkerLoad,
 )
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.task_types import TaskType
@@ -371,6 +372,7 @@ __all__ = [
     "Work",
     "WorkerExplanation",
     "WorkerInfo",
+    "WorkerLoad",
     "Workflow",
     "WorkflowEdge",
     "WorkflowEvent",

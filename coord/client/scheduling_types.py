@@ -134,6 +134,20 @@ class ResourceInfo:
 
 
 @dataclass(frozen=True, slots=True)
+class WorkerLoad:
+    """What a worker process and its subprocesses use. A capacity is that use plus what their
+    machine and container have left, or 0 if it is unknown."""
+
+    cpu_millicores: int = 0  # thousandths of a core
+    cpu_capacity_millicores: int = 0
+    memory_bytes: int = 0
+    memory_capacity_bytes: int = 0
+    loop_lag_ms: int = 0
+    slots: int = 0  # the current slots with `--slots auto`, otherwise 0
+    limited_by: str = ""  # why such a worker adds no slots: "cpu", "memory" or "loop_lag"
+
+
+@dataclass(frozen=True, slots=True)
 class WorkerInfo:
     """A worker and what it offers. Empty `types` means that it handles all task types."""
 
@@ -147,6 +161,7 @@ class WorkerInfo:
     busy: int = 0
     stuck: tuple[str, ...] = ()  # tasks whose handlers ignore cancellation
     draining: bool = False
+    load: WorkerLoad | None = None  # None without a recent report
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,3 +215,4 @@ class WorkerExplanation:
     summary: str
     queues: tuple[QueueForWorker, ...]
     task_ids: tuple[str, ...] = ()  # the tasks that it holds; at most 100
+    load: WorkerLoad | None = None  # None without a recent report

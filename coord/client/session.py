@@ -248,6 +248,7 @@ class SessionKeeper:
         self._stuck: tuple[str, ...] | None = None  # None = nothing was ever reported
         self._reported: tuple[str, ...] | None = None  # what the cluster has confirmed of that
         self._report_due = asyncio.Event()
+        self.load: pb.WorkerLoad | None = None  # sent with every renewal
         self.offer: WorkerOffer | None = None  # declared anew with every session
 
     @property
@@ -389,10 +390,8 @@ class SessionKeeper:
         self._report_due.clear()
 
     def _sign_of_life(self, session: Session) -> pb.KeepAliveRequest:
-        if self._stuck is None:
-            return pb.KeepAliveRequest(session_id=session.session_id)
-        report = pb.SlotReport(stuck_task_ids=self._stuck)
-        return pb.KeepAliveRequest(session_id=session.session_id, report=report)
+        report = None if self._stuck is None else pb.SlotReport(stuck_task_ids=self._stuck)
+        return pb.KeepAliveRequest(session_id=session.session_id, report=report, load=self.load)
 
     async def _keep_alive(self, session: Session) -> None:
         period_s = session.ttl_ms / 3_000

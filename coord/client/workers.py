@@ -15,6 +15,7 @@ from coord.client.scheduling_types import (
     ResourceInfo,
     WorkerExplanation,
     WorkerInfo,
+    WorkerLoad,
 )
 from coord.client.tasks.convert import blockers
 from coord.client.transport.channel import ClientMethod
@@ -106,6 +107,7 @@ class Workers:
                 for one in reply.queues
             ),
             task_ids=tuple(reply.task_ids),
+            load=_load(reply),
         )
 
     async def _drain(self, session_id: int, draining: bool, timeout_ms: Duration | None) -> None:
@@ -127,4 +129,11 @@ def _worker(info: pb.WorkerInfo) -> WorkerInfo:
         busy=info.busy,
         stuck=tuple(info.stuck_task_ids),
         draining=info.draining,
+        load=_load(info),
     )
+
+
+def _load(message: pb.WorkerInfo | pb.ExplainWorkerResponse) -> WorkerLoad | None:
+    if not message.HasField("load"):
+        return None
+    return WorkerLoad(**{field.name: value for field, value in message.load.ListFields()})

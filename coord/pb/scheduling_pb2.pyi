@@ -1,5 +1,6 @@
 from coord.pb import common_pb2 as _common_pb2
 from coord.pb import deployment_pb2 as _deployment_pb2
+from coord.pb import session_pb2 as _session_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -450,7 +451,7 @@ class ResourceInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., total: _Optional[int] = ..., used: _Optional[int] = ...) -> None: ...
 
 class WorkerInfo(_message.Message):
-    __slots__ = ("session_id", "name", "queues", "types", "labels", "resources", "slots", "busy", "stuck_task_ids", "draining")
+    __slots__ = ("session_id", "name", "queues", "types", "labels", "resources", "slots", "busy", "stuck_task_ids", "draining", "load")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -468,6 +469,7 @@ class WorkerInfo(_message.Message):
     BUSY_FIELD_NUMBER: _ClassVar[int]
     STUCK_TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     name: str
     queues: _containers.RepeatedScalarFieldContainer[str]
@@ -478,7 +480,8 @@ class WorkerInfo(_message.Message):
     busy: int
     stuck_task_ids: _containers.RepeatedScalarFieldContainer[str]
     draining: bool
-    def __init__(self, session_id: _Optional[int] = ..., name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Iterable[_Union[ResourceInfo, _Mapping]]] = ..., slots: _Optional[int] = ..., busy: _Optional[int] = ..., stuck_task_ids: _Optional[_Iterable[str]] = ..., draining: bool = ...) -> None: ...
+    load: _session_pb2.WorkerLoad
+    def __init__(self, session_id: _Optional[int] = ..., name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Iterable[_Union[ResourceInfo, _Mapping]]] = ..., slots: _Optional[int] = ..., busy: _Optional[int] = ..., stuck_task_ids: _Optional[_Iterable[str]] = ..., draining: bool = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
 
 class ListWorkersRequest(_message.Message):
     __slots__ = ("limit", "after_session_id")
@@ -529,13 +532,15 @@ class QueueForWorker(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., ready: _Optional[int] = ..., takeable: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[Blocker, _Mapping]]] = ...) -> None: ...
 
 class ExplainWorkerResponse(_message.Message):
-    __slots__ = ("header", "summary", "queues", "task_ids")
+    __slots__ = ("header", "summary", "queues", "task_ids", "load")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     summary: str
     queues: _containers.RepeatedCompositeFieldContainer[QueueForWorker]
     task_ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., queues: _Optional[_Iterable[_Union[QueueForWorker, _Mapping]]] = ..., task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    load: _session_pb2.WorkerLoad
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., queues: _Optional[_Iterable[_Union[QueueForWorker, _Mapping]]] = ..., task_ids: _Optional[_Iterable[str]] = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...

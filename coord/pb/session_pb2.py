@@ -16,7 +16,7 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/session.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\xd7\x01\n\x12OpenSessionRequest\x12\x0e\n\x06ttl_ms\x18\x01 \x01(\x04\x12\r\n\x05nonce\x18\x02 \x01(\x0c\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x38\n\x06labels\x18\x05 \x03(\x0b\x32(.coord.v1.OpenSessionRequest.LabelsEntry\x12\x0e\n\x06queues\x18\x06 \x03(\t\x12\r\n\x05slots\x18\x07 \x01(\r\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x81\x01\n\x13OpenSessionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x12\n\nsession_id\x18\x02 \x01(\x04\x12\x0e\n\x06ttl_ms\x18\x03 \x01(\x04\x12\x1c\n\x13\x61\x63\x63\x65pts_compression\x18\xbe\x01 \x01(\x08\"L\n\x10KeepAliveRequest\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12$\n\x06report\x18\x02 \x01(\x0b\x32\x14.coord.v1.SlotReport\"$\n\nSlotReport\x12\x16\n\x0estuck_task_ids\x18\x01 \x03(\t\"M\n\x11KeepAliveResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x04\")\n\x13\x43loseSessionRequest\x12\x12\n\nsession_id\x18\x01 \x01(\x04\"@\n\x14\x43loseSessionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"L\n\x13ListSessionsRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05limit\x18\x02 \x01(\r\x12\x18\n\x10\x61\x66ter_session_id\x18\x03 \x01(\x04\"\xd5\x02\n\x0bSessionInfo\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x31\n\x06labels\x18\x04 \x03(\x0b\x32!.coord.v1.SessionInfo.LabelsEntry\x12\x0e\n\x06queues\x18\x05 \x03(\t\x12\r\n\x05slots\x18\x06 \x01(\r\x12\x0e\n\x06ttl_ms\x18\x07 \x01(\x04\x12\x14\n\x0cremaining_ms\x18\x08 \x01(\x04\x12\x12\n\ntasks_held\x18\t \x01(\r\x12\x12\n\nlocks_held\x18\n \x01(\r\x12\x17\n\x0f\x63reate_revision\x18\x0b \x01(\x04\x12\x16\n\x0eopened_unix_ms\x18\x0c \x01(\x04\x12\x16\n\x0estuck_task_ids\x18\r \x03(\t\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"w\n\x14ListSessionsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\'\n\x08sessions\x18\x02 \x03(\x0b\x32\x15.coord.v1.SessionInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\x32\xa4\x02\n\x08Sessions\x12\x43\n\x04Open\x12\x1c.coord.v1.OpenSessionRequest\x1a\x1d.coord.v1.OpenSessionResponse\x12\x44\n\tKeepAlive\x12\x1a.coord.v1.KeepAliveRequest\x1a\x1b.coord.v1.KeepAliveResponse\x12\x46\n\x05\x43lose\x12\x1d.coord.v1.CloseSessionRequest\x1a\x1e.coord.v1.CloseSessionResponse\x12\x45\n\x04List\x12\x1d.coord.v1.ListSessionsRequest\x1a\x1e.coord.v1.ListSessionsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/session.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\xd7\x01\n\x12OpenSessionRequest\x12\x0e\n\x06ttl_ms\x18\x01 \x01(\x04\x12\r\n\x05nonce\x18\x02 \x01(\x0c\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x38\n\x06labels\x18\x05 \x03(\x0b\x32(.coord.v1.OpenSessionRequest.LabelsEntry\x12\x0e\n\x06queues\x18\x06 \x03(\t\x12\r\n\x05slots\x18\x07 \x01(\r\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x81\x01\n\x13OpenSessionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x12\n\nsession_id\x18\x02 \x01(\x04\x12\x0e\n\x06ttl_ms\x18\x03 \x01(\x04\x12\x1c\n\x13\x61\x63\x63\x65pts_compression\x18\xbe\x01 \x01(\x08\"p\n\x10KeepAliveRequest\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12$\n\x06report\x18\x02 \x01(\x0b\x32\x14.coord.v1.SlotReport\x12\"\n\x04load\x18\x03 \x01(\x0b\x32\x14.coord.v1.WorkerLoad\"\xb2\x01\n\nWorkerLoad\x12\x16\n\x0e\x63pu_millicores\x18\x01 \x01(\r\x12\x1f\n\x17\x63pu_capacity_millicores\x18\x02 \x01(\r\x12\x14\n\x0cmemory_bytes\x18\x03 \x01(\x04\x12\x1d\n\x15memory_capacity_bytes\x18\x04 \x01(\x04\x12\x13\n\x0bloop_lag_ms\x18\x05 \x01(\r\x12\r\n\x05slots\x18\x06 \x01(\r\x12\x12\n\nlimited_by\x18\x07 \x01(\t\"$\n\nSlotReport\x12\x16\n\x0estuck_task_ids\x18\x01 \x03(\t\"M\n\x11KeepAliveResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x04\")\n\x13\x43loseSessionRequest\x12\x12\n\nsession_id\x18\x01 \x01(\x04\"@\n\x14\x43loseSessionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"L\n\x13ListSessionsRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05limit\x18\x02 \x01(\r\x12\x18\n\x10\x61\x66ter_session_id\x18\x03 \x01(\x04\"\xd5\x02\n\x0bSessionInfo\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x31\n\x06labels\x18\x04 \x03(\x0b\x32!.coord.v1.SessionInfo.LabelsEntry\x12\x0e\n\x06queues\x18\x05 \x03(\t\x12\r\n\x05slots\x18\x06 \x01(\r\x12\x0e\n\x06ttl_ms\x18\x07 \x01(\x04\x12\x14\n\x0cremaining_ms\x18\x08 \x01(\x04\x12\x12\n\ntasks_held\x18\t \x01(\r\x12\x12\n\nlocks_held\x18\n \x01(\r\x12\x17\n\x0f\x63reate_revision\x18\x0b \x01(\x04\x12\x16\n\x0eopened_unix_ms\x18\x0c \x01(\x04\x12\x16\n\x0estuck_task_ids\x18\r \x03(\t\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"w\n\x14ListSessionsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\'\n\x08sessions\x18\x02 \x03(\x0b\x32\x15.coord.v1.SessionInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\x32\xa4\x02\n\x08Sessions\x12\x43\n\x04Open\x12\x1c.coord.v1.OpenSessionRequest\x1a\x1d.coord.v1.OpenSessionResponse\x12\x44\n\tKeepAlive\x12\x1a.coord.v1.KeepAliveRequest\x1a\x1b.coord.v1.KeepAliveResponse\x12\x46\n\x05\x43lose\x12\x1d.coord.v1.CloseSessionRequest\x1a\x1e.coord.v1.CloseSessionResponse\x12\x45\n\x04List\x12\x1d.coord.v1.ListSessionsRequest\x1a\x1e.coord.v1.ListSessionsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,23 +34,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_OPENSESSIONRESPONSE']._serialized_start=278
   _globals['_OPENSESSIONRESPONSE']._serialized_end=407
   _globals['_KEEPALIVEREQUEST']._serialized_start=409
-  _globals['_KEEPALIVEREQUEST']._serialized_end=485
-  _globals['_SLOTREPORT']._serialized_start=487
-  _globals['_SLOTREPORT']._serialized_end=523
-  _globals['_KEEPALIVERESPONSE']._serialized_start=525
-  _globals['_KEEPALIVERESPONSE']._serialized_end=602
-  _globals['_CLOSESESSIONREQUEST']._serialized_start=604
-  _globals['_CLOSESESSIONREQUEST']._serialized_end=645
-  _globals['_CLOSESESSIONRESPONSE']._serialized_start=647
-  _globals['_CLOSESESSIONRESPONSE']._serialized_end=711
-  _globals['_LISTSESSIONSREQUEST']._serialized_start=713
-  _globals['_LISTSESSIONSREQUEST']._serialized_end=789
-  _globals['_SESSIONINFO']._serialized_start=792
-  _globals['_SESSIONINFO']._serialized_end=1133
+  _globals['_KEEPALIVEREQUEST']._serialized_end=521
+  _globals['_WORKERLOAD']._serialized_start=524
+  _globals['_WORKERLOAD']._serialized_end=702
+  _globals['_SLOTREPORT']._serialized_start=704
+  _globals['_SLOTREPORT']._serialized_end=740
+  _globals['_KEEPALIVERESPONSE']._serialized_start=742
+  _globals['_KEEPALIVERESPONSE']._serialized_end=819
+  _globals['_CLOSESESSIONREQUEST']._serialized_start=821
+  _globals['_CLOSESESSIONREQUEST']._serialized_end=862
+  _globals['_CLOSESESSIONRESPONSE']._serialized_start=864
+  _globals['_CLOSESESSIONRESPONSE']._serialized_end=928
+  _globals['_LISTSESSIONSREQUEST']._serialized_start=930
+  _globals['_LISTSESSIONSREQUEST']._serialized_end=1006
+  _globals['_SESSIONINFO']._serialized_start=1009
+  _globals['_SESSIONINFO']._serialized_end=1350
   _globals['_SESSIONINFO_LABELSENTRY']._serialized_start=230
   _globals['_SESSIONINFO_LABELSENTRY']._serialized_end=275
-  _globals['_LISTSESSIONSRESPONSE']._serialized_start=1135
-  _globals['_LISTSESSIONSRESPONSE']._serialized_end=1254
-  _globals['_SESSIONS']._serialized_start=1257
-  _globals['_SESSIONS']._serialized_end=1549
+  _globals['_LISTSESSIONSRESPONSE']._serialized_start=1352
+  _globals['_LISTSESSIONSRESPONSE']._serialized_end=1471
+  _globals['_SESSIONS']._serialized_start=1474
+  _globals['_SESSIONS']._serialized_end=1766
 # @@protoc_insertion_point(module_scope)

@@ -44,12 +44,32 @@ class OpenSessionResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., accepts_compression: bool = ...) -> None: ...
 
 class KeepAliveRequest(_message.Message):
-    __slots__ = ("session_id", "report")
+    __slots__ = ("session_id", "report", "load")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     report: SlotReport
-    def __init__(self, session_id: _Optional[int] = ..., report: _Optional[_Union[SlotReport, _Mapping]] = ...) -> None: ...
+    load: WorkerLoad
+    def __init__(self, session_id: _Optional[int] = ..., report: _Optional[_Union[SlotReport, _Mapping]] = ..., load: _Optional[_Union[WorkerLoad, _Mapping]] = ...) -> None: ...
+
+class WorkerLoad(_message.Message):
+    __slots__ = ("cpu_millicores", "cpu_capacity_millicores", "memory_bytes", "memory_capacity_bytes", "loop_lag_ms", "slots", "limited_by")
+    CPU_MILLICORES_FIELD_NUMBER: _ClassVar[int]
+    CPU_CAPACITY_MILLICORES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LOOP_LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
+    LIMITED_BY_FIELD_NUMBER: _ClassVar[int]
+    cpu_millicores: int
+    cpu_capacity_millicores: int
+    memory_bytes: int
+    memory_capacity_bytes: int
+    loop_lag_ms: int
+    slots: int
+    limited_by: str
+    def __init__(self, cpu_millicores: _Optional[int] = ..., cpu_capacity_millicores: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_capacity_bytes: _Optional[int] = ..., loop_lag_ms: _Optional[int] = ..., slots: _Optional[int] = ..., limited_by: _Optional[str] = ...) -> None: ...
 
 class SlotReport(_message.Message):
     __slots__ = ("stuck_task_ids",)

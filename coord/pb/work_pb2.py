@@ -15,6 +15,7 @@ _sym_db = _symbol_database.Default()
 
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import output_pb2 as coord_dot_v1_dot_output__pb2
+from coord.pb import session_pb2 as coord_dot_v1_dot_session__pb2
 from coord.pb import stream_pb2 as coord_dot_v1_dot_stream__pb2
 from coord.pb import task_pb2 as coord_dot_v1_dot_task__pb2
 try:
@@ -23,31 +24,31 @@ except AttributeError:
   coord_dot_v1_dot_task__spec__pb2 = coord_dot_v1_dot_task__pb2.coord.v1.task_spec_pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/work.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x15\x63oord/v1/output.proto\x1a\x15\x63oord/v1/stream.proto\x1a\x13\x63oord/v1/task.proto\"\xe7\x02\n\rWorkerMessage\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.coord.v1.WorkerHello\x12\x10\n\x08\x63lock_ms\x18\x02 \x01(\x04\x12\x12\n\nfree_slots\x18\x03 \x01(\r\x12\x17\n\x0f\x63laim_sequences\x18\x04 \x03(\x04\x12\x0c\n\x04stop\x18\x05 \x01(\x08\x12-\n\theartbeat\x18\x06 \x01(\x0b\x32\x1a.coord.v1.HeartbeatRequest\x12+\n\x08\x63omplete\x18\x07 \x01(\x0b\x32\x19.coord.v1.CompleteRequest\x12#\n\x04\x66\x61il\x18\x08 \x01(\x0b\x32\x15.coord.v1.FailRequest\x12)\n\x07release\x18\t \x01(\x0b\x32\x18.coord.v1.ReleaseRequest\x12#\n\x04\x65mit\x18\x0c \x01(\x0b\x32\x15.coord.v1.EmitRequest\x12\x12\n\nkeep_alive\x18\r \x01(\x08\"\x93\x01\n\x0bWorkerHello\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06queues\x18\x02 \x03(\t\x12\x14\n\x0clease_ttl_ms\x18\x03 \x01(\x04\x12\x0e\n\x06worker\x18\x04 \x01(\t\x12!\n\x04held\x18\x05 \x03(\x0b\x32\x13.coord.v1.HeldLease\x12\x17\n\x0ejournal_format\x18\xa0\x01 \x01(\r\"3\n\tHeldLease\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\"\xbe\x02\n\rServerMessage\x12%\n\x07\x61nswers\x18\x01 \x03(\x0b\x32\x14.coord.v1.WorkAnswer\x12)\n\x0b\x61ssignments\x18\x02 \x03(\x0b\x32\x14.coord.v1.Assignment\x12!\n\x04lost\x18\x03 \x03(\x0b\x32\x13.coord.v1.LeaseLost\x12\x0e\n\x06unused\x18\x04 \x03(\x04\x12\x0f\n\x07stopped\x18\x05 \x01(\x08\x12\x0f\n\x07\x63losing\x18\x06 \x01(\x08\x12\x16\n\x0eleader_address\x18\x07 \x01(\t\x12\x0f\n\x07welcome\x18\x08 \x01(\x08\x12\x0c\n\x04term\x18\x0c \x01(\x04\x12%\n\x06\x65nding\x18\r \x03(\x0b\x32\x15.coord.v1.LeaseEnding\x12\x16\n\x0e\x61live_clock_ms\x18\x0e \x01(\x04\x12\x10\n\x07on_hold\x18\xaf\x01 \x01(\x08\"}\n\nWorkAnswer\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07results\x18\x02 \x01(\x0b\x32\x15.coord.v1.WorkResultsH\x00\x12(\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x15.coord.v1.CallFailureH\x00\x42\t\n\x07outcome\"^\n\x0bWorkResults\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07results\x18\x02 \x03(\x0b\x32\x14.coord.v1.ItemResult\"`\n\nAssignment\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07\x63laimed\x18\x02 \x01(\x0b\x32\x17.coord.v1.ClaimResponse\x12\x16\n\x0esince_clock_ms\x18\x03 \x01(\x04\"g\n\tLeaseLost\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\"\n\x05state\x18\x03 \x01(\x0e\x32\x13.coord.v1.TaskState\x12\x0e\n\x06reason\x18\x04 \x01(\t\"W\n\x0bLeaseEnding\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x10\n\x08grace_ms\x18\x03 \x01(\x04\x12\x0e\n\x06reason\x18\x04 \x01(\t2D\n\x04Work\x12<\n\x04Work\x12\x17.coord.v1.WorkerMessage\x1a\x17.coord.v1.ServerMessage(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/work.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x15\x63oord/v1/output.proto\x1a\x16\x63oord/v1/session.proto\x1a\x15\x63oord/v1/stream.proto\x1a\x13\x63oord/v1/task.proto\"\x8b\x03\n\rWorkerMessage\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.coord.v1.WorkerHello\x12\x10\n\x08\x63lock_ms\x18\x02 \x01(\x04\x12\x12\n\nfree_slots\x18\x03 \x01(\r\x12\x17\n\x0f\x63laim_sequences\x18\x04 \x03(\x04\x12\x0c\n\x04stop\x18\x05 \x01(\x08\x12-\n\theartbeat\x18\x06 \x01(\x0b\x32\x1a.coord.v1.HeartbeatRequest\x12+\n\x08\x63omplete\x18\x07 \x01(\x0b\x32\x19.coord.v1.CompleteRequest\x12#\n\x04\x66\x61il\x18\x08 \x01(\x0b\x32\x15.coord.v1.FailRequest\x12)\n\x07release\x18\t \x01(\x0b\x32\x18.coord.v1.ReleaseRequest\x12#\n\x04\x65mit\x18\x0c \x01(\x0b\x32\x15.coord.v1.EmitRequest\x12\x12\n\nkeep_alive\x18\r \x01(\x08\x12\"\n\x04load\x18\x1e \x01(\x0b\x32\x14.coord.v1.WorkerLoad\"\x93\x01\n\x0bWorkerHello\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06queues\x18\x02 \x03(\t\x12\x14\n\x0clease_ttl_ms\x18\x03 \x01(\x04\x12\x0e\n\x06worker\x18\x04 \x01(\t\x12!\n\x04held\x18\x05 \x03(\x0b\x32\x13.coord.v1.HeldLease\x12\x17\n\x0ejournal_format\x18\xa0\x01 \x01(\r\"3\n\tHeldLease\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\"\xbe\x02\n\rServerMessage\x12%\n\x07\x61nswers\x18\x01 \x03(\x0b\x32\x14.coord.v1.WorkAnswer\x12)\n\x0b\x61ssignments\x18\x02 \x03(\x0b\x32\x14.coord.v1.Assignment\x12!\n\x04lost\x18\x03 \x03(\x0b\x32\x13.coord.v1.LeaseLost\x12\x0e\n\x06unused\x18\x04 \x03(\x04\x12\x0f\n\x07stopped\x18\x05 \x01(\x08\x12\x0f\n\x07\x63losing\x18\x06 \x01(\x08\x12\x16\n\x0eleader_address\x18\x07 \x01(\t\x12\x0f\n\x07welcome\x18\x08 \x01(\x08\x12\x0c\n\x04term\x18\x0c \x01(\x04\x12%\n\x06\x65nding\x18\r \x03(\x0b\x32\x15.coord.v1.LeaseEnding\x12\x16\n\x0e\x61live_clock_ms\x18\x0e \x01(\x04\x12\x10\n\x07on_hold\x18\xaf\x01 \x01(\x08\"}\n\nWorkAnswer\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07results\x18\x02 \x01(\x0b\x32\x15.coord.v1.WorkResultsH\x00\x12(\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x15.coord.v1.CallFailureH\x00\x42\t\n\x07outcome\"^\n\x0bWorkResults\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07results\x18\x02 \x03(\x0b\x32\x14.coord.v1.ItemResult\"`\n\nAssignment\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07\x63laimed\x18\x02 \x01(\x0b\x32\x17.coord.v1.ClaimResponse\x12\x16\n\x0esince_clock_ms\x18\x03 \x01(\x04\"g\n\tLeaseLost\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\"\n\x05state\x18\x03 \x01(\x0e\x32\x13.coord.v1.TaskState\x12\x0e\n\x06reason\x18\x04 \x01(\t\"W\n\x0bLeaseEnding\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x10\n\x08grace_ms\x18\x03 \x01(\x04\x12\x0e\n\x06reason\x18\x04 \x01(\t2D\n\x04Work\x12<\n\x04Work\x12\x17.coord.v1.WorkerMessage\x1a\x17.coord.v1.ServerMessage(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.work_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_WORKERMESSAGE']._serialized_start=124
-  _globals['_WORKERMESSAGE']._serialized_end=483
-  _globals['_WORKERHELLO']._serialized_start=486
-  _globals['_WORKERHELLO']._serialized_end=633
-  _globals['_HELDLEASE']._serialized_start=635
-  _globals['_HELDLEASE']._serialized_end=686
-  _globals['_SERVERMESSAGE']._serialized_start=689
-  _globals['_SERVERMESSAGE']._serialized_end=1007
-  _globals['_WORKANSWER']._serialized_start=1009
-  _globals['_WORKANSWER']._serialized_end=1134
-  _globals['_WORKRESULTS']._serialized_start=1136
-  _globals['_WORKRESULTS']._serialized_end=1230
-  _globals['_ASSIGNMENT']._serialized_start=1232
-  _globals['_ASSIGNMENT']._serialized_end=1328
-  _globals['_LEASELOST']._serialized_start=1330
-  _globals['_LEASELOST']._serialized_end=1433
-  _globals['_LEASEENDING']._serialized_start=1435
-  _globals['_LEASEENDING']._serialized_end=1522
-  _globals['_WORK']._serialized_start=1524
-  _globals['_WORK']._serialized_end=1592
+  _globals['_WORKERMESSAGE']._serialized_start=148
+  _globals['_WORKERMESSAGE']._serialized_end=543
+  _globals['_WORKERHELLO']._serialized_start=546
+  _globals['_WORKERHELLO']._serialized_end=693
+  _globals['_HELDLEASE']._serialized_start=695
+  _globals['_HELDLEASE']._serialized_end=746
+  _globals['_SERVERMESSAGE']._serialized_start=749
+  _globals['_SERVERMESSAGE']._serialized_end=1067
+  _globals['_WORKANSWER']._serialized_start=1069
+  _globals['_WORKANSWER']._serialized_end=1194
+  _globals['_WORKRESULTS']._serialized_start=1196
+  _globals['_WORKRESULTS']._serialized_end=1290
+  _globals['_ASSIGNMENT']._serialized_start=1292
+  _globals['_ASSIGNMENT']._serialized_end=1388
+  _globals['_LEASELOST']._serialized_start=1390
+  _globals['_LEASELOST']._serialized_end=1493
+  _globals['_LEASEENDING']._serialized_start=1495
+  _globals['_LEASEENDING']._serialized_end=1582
+  _globals['_WORK']._serialized_start=1584
+  _globals['_WORK']._serialized_end=1652
 # @@protoc_insertion_point(module_scope)

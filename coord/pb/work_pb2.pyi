@@ -1,5 +1,6 @@
 from coord.pb import common_pb2 as _common_pb2
 from coord.pb import output_pb2 as _output_pb2
+from coord.pb import session_pb2 as _session_pb2
 from coord.pb import stream_pb2 as _stream_pb2
 from coord.pb import task_pb2 as _task_pb2
 from coord.pb import task_spec_pb2 as _task_spec_pb2
@@ -11,7 +12,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WorkerMessage(_message.Message):
-    __slots__ = ("hello", "clock_ms", "free_slots", "claim_sequences", "stop", "heartbeat", "complete", "fail", "release", "emit", "keep_alive")
+    __slots__ = ("hello", "clock_ms", "free_slots", "claim_sequences", "stop", "heartbeat", "complete", "fail", "release", "emit", "keep_alive", "load")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     FREE_SLOTS_FIELD_NUMBER: _ClassVar[int]
@@ -23,6 +24,7 @@ class WorkerMessage(_message.Message):
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     EMIT_FIELD_NUMBER: _ClassVar[int]
     KEEP_ALIVE_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     hello: WorkerHello
     clock_ms: int
     free_slots: int
@@ -34,7 +36,8 @@ class WorkerMessage(_message.Message):
     release: _task_pb2.ReleaseRequest
     emit: _output_pb2.EmitRequest
     keep_alive: bool
-    def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., clock_ms: _Optional[int] = ..., free_slots: _Optional[int] = ..., claim_sequences: _Optional[_Iterable[int]] = ..., stop: bool = ..., heartbeat: _Optional[_Union[_task_pb2.HeartbeatRequest, _Mapping]] = ..., complete: _Optional[_Union[_task_pb2.CompleteRequest, _Mapping]] = ..., fail: _Optional[_Union[_task_pb2.FailRequest, _Mapping]] = ..., release: _Optional[_Union[_task_pb2.ReleaseRequest, _Mapping]] = ..., emit: _Optional[_Union[_output_pb2.EmitRequest, _Mapping]] = ..., keep_alive: bool = ...) -> None: ...
+    load: _session_pb2.WorkerLoad
+    def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., clock_ms: _Optional[int] = ..., free_slots: _Optional[int] = ..., claim_sequences: _Optional[_Iterable[int]] = ..., stop: bool = ..., heartbeat: _Optional[_Union[_task_pb2.HeartbeatRequest, _Mapping]] = ..., complete: _Optional[_Union[_task_pb2.CompleteRequest, _Mapping]] = ..., fail: _Optional[_Union[_task_pb2.FailRequest, _Mapping]] = ..., release: _Optional[_Union[_task_pb2.ReleaseRequest, _Mapping]] = ..., emit: _Optional[_Union[_output_pb2.EmitRequest, _Mapping]] = ..., keep_alive: bool = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
 
 class WorkerHello(_message.Message):
     __slots__ = ("session_id", "queues", "lease_ttl_ms", "worker", "held", "journal_format")

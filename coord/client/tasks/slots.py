@@ -34,6 +34,7 @@ class Slots:
     """The slots of one worker."""
 
     def __init__(self, total: int) -> None:
+        self.arrivals = 0  # tasks, since the start
         self._total = total
         self._free = total
         self._stated = 0
@@ -47,6 +48,17 @@ class Slots:
         """The number of slots with a task in them."""
         return len(self._in_use)
 
+    @property
+    def active(self) -> int:
+        """The number of tasks that have not lent their slot."""
+        return len(self._in_use) - len(self._lent)
+
+    def resize(self, total: int) -> bool:
+        """Change the number of slots. Return whether a node may still fill removed ones."""
+        change, self._total = total - self._total, total
+        self._free += change
+        return change < 0 and self._free < 0 < self._stated
+
     def state(self) -> int:
         """Count the free slots, and mark them as stated: the node is told about them, and may fill
         them."""
@@ -58,11 +70,13 @@ class Slots:
     def fill(self, key: Key) -> None:
         """Fill a stated slot with a task that has come."""
         self._stated -= 1
+        self.arrivals += 1
         self._in_use.add(key)
 
     def fill_taken(self, key: Key) -> None:
         """Fill a slot that was taken back with a task that came all the same. The task must not be
         passed on."""
+        self.arrivals += 1
         self._in_use.add(key)
 
     def take_back(self) -> int:
@@ -105,7 +119,7 @@ class Slots:
     def settle(self, keys: Iterable[Key]) -> Leaving:
         """Note that the results of these tasks are being sent. `settled` must follow."""
         leaving = [key for key in keys if key in self._in_use and key not in self._kept]
-        early = leaving[: self._total - self._settling]
+        early = leaving[: max(0, self._total - self._settling)]
         for key in early if self._lent else ():
             self.reclaim(key)
         self._in_use.difference_update(early)

@@ -202,6 +202,12 @@ class Work(HeldTasks):
         else:
             self._slots.reclaim(key)
 
+    def _resize(self, slots: int) -> None:
+        """Change the number of slots. Tasks that are held or in transit are not affected."""
+        if self._slots.resize(slots):
+            self._link.reopen()
+        self._link.speak()
+
     def free_slot(self, task: ClaimedTask | TaskHandle) -> None:
         """Free the slot of a task that is lost or already settled. The stream stops tracking the
         task."""

@@ -144,6 +144,14 @@ class WorkLink:
         if self._stream is not None:
             self._stream.stop()
 
+    def reopen(self) -> None:
+        """Replace the stream once its requests are answered. This takes back the stated slots."""
+        if self._stream is not None:
+            self._leaving = True
+            self._stream.stop()
+            if self._stream.stopped:
+                self._stream.drain()
+
     async def send(
         self, method: ClientMethod[Req, Rep], request: Req, session: Session, deadline: Deadline
     ) -> Rep:
@@ -189,9 +197,7 @@ class WorkLink:
         self._session, self._connection, self._leaving = session, connection, False
         version = self._discovery.access.version
         rpc = await connection.open_stream(PATH, deadline.remaining_s)
-        stream = WorkStream(
-            rpc, self._hello(session), self._fill, self._take, session.is_worth_renewing
-        )
+        stream = WorkStream(rpc, self._hello(session), self._fill, self._take, self._renew)
         self._stream = stream
         if self._stopping:
             stream.stop()
@@ -259,6 +265,12 @@ class WorkLink:
             message.claim_sequences.append(ticket.sequence)
         return bool(message.free_slots or message.claim_sequences)
 
+    def _renew(self, message: work_pb2.WorkerMessage) -> None:
+        assert self._session is not None
+        message.keep_alive = self._session.is_worth_renewing()
+        if message.keep_alive and (load := self._core.keeper.load) is not None:
+            message.load.CopyFrom(load)
+
     def _take(self, message: work_pb2.ServerMessage) -> None:
         stream, session, connection = self._stream, self._session, self._connection
         assert stream is not None
@@ -307,10 +319,7 @@ class WorkLink:
         self._discovery.learn(address)
         await self._discovery.look_around()
         if stream is self._stream and self._pick() is not connection:
-            self._leaving = True
-            stream.stop()
-            if stream.stopped:
-                stream.drain()
+            self.reopen()
 
     # ---- sequences
 

@@ -38,8 +38,8 @@ class WorkStream:
     """One stream. `rpc` was opened on a channel. `fill` adds what the worker grants to a message
     that is about to be written, and returns whether it has added anything. `take` is given what the
     node says, except for answers. `stopping` means that the node was asked to send no more tasks,
-    `stopped` that it will send none. `renews` tells whether a message that only breaks the silence
-    is to renew the session too."""
+    `stopped` that it will send none. `renew` may add a renewal of the session to a message that
+    only breaks the silence."""
 
     def __init__(
         self,
@@ -47,9 +47,9 @@ class WorkStream:
         hello: pb.WorkerHello,
         fill: Callable[[pb.WorkerMessage], bool],
         take: Callable[[pb.ServerMessage], None],
-        renews: Callable[[], bool],
+        renew: Callable[[pb.WorkerMessage], None],
     ) -> None:
-        self._renews = renews
+        self._renew = renew
         self.usable = True
         self.stopping = self.stopped = False
         self._told_stop = False
@@ -134,7 +134,8 @@ class WorkStream:
         elif not says and not self._clock_due:
             return None
         message.clock_ms = int(clock.now_s() * 1000)
-        message.keep_alive = self._clock_due and self._renews()
+        if self._clock_due:
+            self._renew(message)
         self._clock_due = False
         self._keep_silent()
         return message

@@ -136,9 +136,14 @@ class QueueStats(NamedTuple):
 
 
 def queue_stats(
-    state: State, name: str, now_ms: int = 0, namespace: str = DEFAULT_NAMESPACE
+    state: State,
+    name: str,
+    now_ms: int = 0,
+    namespace: str = DEFAULT_NAMESPACE,
+    automatic_slots: int = 0,
 ) -> QueueStats | Rejected:
-    """Return the scaling figures of one queue, or QUEUE_NOT_FOUND."""
+    """Return the scaling figures of one queue, or QUEUE_NOT_FOUND. `automatic_slots` are those
+    of its workers that declare none."""
     queue = state.queues.get((namespace, name))
     if queue is None:
         return queue_not_found(name)
@@ -146,7 +151,7 @@ def queue_stats(
     oldest_ms = oldest_ready_since_ms(state.task_tables, queue)
     counts = queue.starts.recent(now_ms)
     workers = workers_of(state, queue.name)
-    slots = sum([state.sessions[one].slots for one in workers])
+    slots = automatic_slots + sum([state.sessions[one].slots for one in workers])
     ready, running = len(queue.ready), len(queue.claimed)
     wanted = running
     if not queue.paused and not state.ctx.on_hold:

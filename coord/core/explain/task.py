@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from coord.core.auth.grants import Grants
@@ -64,9 +65,11 @@ def explain_task(
     now_ms: int = 0,
     namespace: str = DEFAULT_NAMESPACE,
     caller: Grants | None = None,
+    at_capacity: Callable[[list[int], int], dict[str, int]] | None = None,
 ) -> Explanation | Rejected:
     """Why the task is where it is, or TASK_NOT_FOUND. Other tasks are named only if the
-    `caller` may see them."""
+    `caller` may see them. `at_capacity` counts the given workers that their load limits at the
+    given time, by cause."""
     info = get_task(state, task_id, now_ms, namespace)
     task = state.tasks.get(serial_of(task_id))
     if isinstance(info, Rejected):
@@ -97,6 +100,8 @@ def explain_task(
         if not workers:
             found.append((NO_WORKERS, no_workers(queue.name[1])))
         found += _stuck_workers(state, workers, caller)
+        if at_capacity is not None and task.state is TaskState.READY:
+            found += _loaded_workers(at_capacity(workers, now_ms), len(workers))
         found += _version_without_workers(state, task)
     if state.ctx.on_hold and not task.finished:
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
@@ -108,6 +113,14 @@ def explain_task(
     ready_in_ms, count = info.ready_in_ms, len(workers)
     held = tuple(blockers)
     return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, held, relatives)
+
+
+def _loaded_workers(causes: dict[str, int], workers: int) -> list[tuple[str, str]]:
+    count = sum(causes.values())
+    if not count:
+        return []
+    who = f"{count} of {counted(workers, 'worker')} {'is' if count == 1 else 'are'}"
+    return [("WORKERS_AT_CAPACITY", f"{who} at capacity, limited by {' or '.join(sorted(causes))}")]
 
 
 def _blocked_children(

@@ -64,9 +64,14 @@ class WorkerExplanation(NamedTuple):
 
 
 def explain_worker(
-    state: State, session_id: int, now_ms: int = 0, namespace: str = DEFAULT_NAMESPACE
+    state: State,
+    session_id: int,
+    now_ms: int = 0,
+    namespace: str = DEFAULT_NAMESPACE,
+    limited_by: str = "",
 ) -> WorkerExplanation | Rejected:
-    """Why a worker has nothing to do, or SESSION_NOT_FOUND."""
+    """Why a worker has nothing to do, or SESSION_NOT_FOUND. `limited_by` is what the worker has
+    reported as the limit of its capacity."""
     info = get_worker(state, session_id, namespace)
     if isinstance(info, Rejected):
         return info
@@ -81,11 +86,11 @@ def explain_worker(
         left = max(0, left - len(queue.ready.classes))
     who = info.name or f"session {session_id}"
     held = islice(held_by(state.sessions[session_id], TASK), _MAX_HELD)
-    summary = f"Worker {who}: {_summary(state, info, queues)}."
+    summary = f"Worker {who}: {_summary(state, info, queues, limited_by)}."
     return WorkerExplanation(summary, tuple(queues), tuple([task_id_of(one) for one in held]))
 
 
-def _summary(state: State, info: WorkerInfo, queues: list[QueueForWorker]) -> str:
+def _summary(state: State, info: WorkerInfo, queues: list[QueueForWorker], limited_by: str) -> str:
     ready = sum([one.ready for one in queues])
     takeable = sum([one.takeable for one in queues])
     if info.draining:
@@ -98,6 +103,11 @@ def _summary(state: State, info: WorkerInfo, queues: list[QueueForWorker]) -> st
         reasons = [blocker.why for one in queues for blocker in one.blocked_by]
         more = f" (and {len(reasons) - 1} more reasons)" if len(reasons) > 1 else ""
         return f"it can claim 0 of {ready} ready tasks: {reasons[0]}{more}"
+    if limited_by:
+        return (
+            f"it is at capacity, limited by {limited_by}; otherwise it could claim "
+            f"{counted(takeable, 'ready task')}"
+        )
     if not has_free_slot(state, info.session_id):
         return (
             f"all of its {info.slots} slots are in use; otherwise it could claim "

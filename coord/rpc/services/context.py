@@ -60,6 +60,7 @@ from coord.runtime.shares import Shares
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
+from coord.runtime.worker_loads import WorkerLoads
 from coord.values.front import Values
 
 if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
@@ -117,6 +118,7 @@ class Backend:
     history_copy: Callable[[], str] | None = None  # see `coord.history.copier`
     reads: int = 0  # since the start; backups slow down while it grows
     backups: BackupActivity = field(default_factory=BackupActivity)
+    worker_loads: WorkerLoads = field(default_factory=WorkerLoads)
     logins: Logins = field(default_factory=Logins)
     _compression: CompressionCheck = field(default_factory=CompressionCheck)
     _parked: Shares = field(default_factory=lambda: Shares(MAX_PARKED))

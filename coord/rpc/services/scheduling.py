@@ -101,18 +101,28 @@ class SchedulingService:
         state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES)
         page = await page_of(
             lambda count, behind: worker_step(backend.state, count, behind, namespace),
-            lambda session_id: worker_info(queries.worker_info(backend.state, session_id)),
+            self._worker_info,
             page_limit(state.limits, request.limit),
             request.after_session_id,
         )
         return backend.show(pb.ListWorkersResponse(workers=page.items, more=page.more))
+
+    def _worker_info(self, session_id: int) -> pb.WorkerInfo:
+        backend = self._backend
+        info = worker_info(queries.worker_info(backend.state, session_id))
+        if load := backend.worker_loads.get(session_id, backend.clock.now_ms()):
+            info.load.CopyFrom(load)
+            info.slots = load.slots or info.slots
+        return info
 
     async def explain_worker(self, call: Call) -> bytes:
         """Why a worker is given nothing."""
         request = call.parse(pb.ExplainWorkerRequest)
         state = await self._backend.read(call, answer_bytes=MAX_PAGE_BYTES)
         now_ms = self._backend.clock.now_ms()
-        found = checked(explain_worker(state, request.session_id, now_ms, call.namespace))
+        loads = self._backend.worker_loads
+        cause = next(iter(loads.causes([request.session_id], now_ms)), "")
+        found = checked(explain_worker(state, request.session_id, now_ms, call.namespace, cause))
         queues = [
             pb.QueueForWorker(
                 queue=one.queue,
@@ -123,5 +133,10 @@ class SchedulingService:
             for one in found.queues
         ]
         return self._backend.show(
-            pb.ExplainWorkerResponse(summary=found.summary, queues=queues, task_ids=found.task_ids)
+            pb.ExplainWorkerResponse(
+                summary=found.summary,
+                queues=queues,
+                task_ids=found.task_ids,
+                load=loads.get(request.session_id, now_ms),
+            )
         )

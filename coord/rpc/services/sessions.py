@@ -35,7 +35,8 @@ class SessionService:
         """Extend a session. The request is held back briefly, so that many requests share one log
         entry."""
         backend = self._backend
-        command, request_id = backend.decode(SessionKind.KEEP_ALIVE, call)
+        command, request_id = backend.decode(SessionKind.KEEP_ALIVE, call, keep=True)
+        load = _take_load(call)
         assert isinstance(command, KeepAlive)
         session = backend.state.sessions.get(command.session_id)
         if session is None:
@@ -48,6 +49,9 @@ class SessionService:
         reply = accepted(
             await backend.submit(SessionKind.KEEP_ALIVE, call, command, request_id, hold_ms)
         )
+        if load is not None:  # the renewal has proved that the caller owns the session
+            now_ms = backend.clock.now_ms()
+            backend.worker_loads.store(command.session_id, load, now_ms, session.ttl_ms)
         return backend.respond(call, SessionKind.KEEP_ALIVE, command, reply)
 
     async def list_sessions(self, call: Call) -> bytes:
@@ -69,6 +73,19 @@ class SessionService:
             request.after_session_id,
         )
         return backend.show(pb.ListSessionsResponse(sessions=page.items, more=page.more))
+
+
+def _take_load(call: Call) -> pb.WorkerLoad | None:
+    """Remove the load report from a renewal, so that it stays out of the log."""
+    request = call.message
+    assert isinstance(request, pb.KeepAliveRequest)
+    if not request.HasField("load"):
+        return None
+    load = pb.WorkerLoad()
+    load.CopyFrom(request.load)
+    request.ClearField("load")
+    call.rewrite(request)
+    return load
 
 
 def _session_info(info: SessionInfo) -> pb.SessionInfo:

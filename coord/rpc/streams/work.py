@@ -236,7 +236,7 @@ class _WorkerStream(Stream):
             if message.HasField(kind):
                 self._begin(kind, getattr(message, kind))
         if message.keep_alive and _RENEWAL not in self._requests:
-            self._requests[_RENEWAL] = self._loop.create_task(self._renew(message.clock_ms))
+            self._requests[_RENEWAL] = self._loop.create_task(self._renew(message))
         self._grant(message)
 
     def _greet(self, hello: pb.WorkerHello) -> None:
@@ -301,14 +301,15 @@ class _WorkerStream(Stream):
                     self._unwatch(item.task_id, item.fencing_token)
         self._handle.put(wire.field(_ANSWERS, data))
 
-    async def _renew(self, clock_ms: int) -> None:
+    async def _renew(self, message: pb.WorkerMessage) -> None:
         dispatcher = self._streams.dispatcher
-        request = session_pb2.KeepAliveRequest(session_id=self.session_id)
+        load = message.load if message.HasField("load") else None
+        request = session_pb2.KeepAliveRequest(session_id=self.session_id, load=load)
         call = dispatcher.call(request, self._handle.context)
         outcome = await dispatcher.serve(self._streams.keep_alive, call)
         del self._requests[_RENEWAL]
         if not isinstance(outcome, CallError):
-            self._put(pb.ServerMessage(alive_clock_ms=clock_ms))
+            self._put(pb.ServerMessage(alive_clock_ms=message.clock_ms))
 
     # ---- claims
 

@@ -16,6 +16,7 @@ from coord.core.base.paging import page_limit
 from coord.core.base.replies import OUTDATED
 from coord.core.base.values import size_of
 from coord.core.explain import queues
+from coord.core.explain.blockers import workers_of
 from coord.core.explain.relatives import relatives_of
 from coord.core.explain.task import explain_task
 from coord.core.tasks import queries
@@ -193,7 +194,10 @@ class TaskService:
         request = call.parse(pb.ExplainTaskRequest)
         state = await self._backend.read(call)
         now_ms, caller = self._backend.clock.now_ms(), self._backend.rules.caller(call)
-        found = checked(explain_task(state, request.task_id, now_ms, call.namespace, caller))
+        causes = self._backend.worker_loads.causes
+        found = checked(
+            explain_task(state, request.task_id, now_ms, call.namespace, caller, causes)
+        )
         shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by)}
         del shown["relatives"]
         response = pb.ExplainTaskResponse(**shown)
@@ -204,9 +208,11 @@ class TaskService:
         """Return how far the workers of a queue keep up with it."""
         request = call.parse(pb.QueueStatsRequest)
         state = await self._backend.read(call)
-        found = checked(
-            queues.queue_stats(state, request.queue, self._backend.clock.now_ms(), call.namespace)
-        )
+        now_ms = self._backend.clock.now_ms()
+        workers = workers_of(state, (call.namespace, request.queue))
+        undeclared = [one for one in workers if not state.sessions[one].slots]
+        slots = self._backend.worker_loads.automatic_slots(undeclared, now_ms)
+        found = checked(queues.queue_stats(state, request.queue, now_ms, call.namespace, slots))
         return self._backend.show(pb.QueueStatsResponse(**found._asdict()))
 
     async def list_queues(self, call: Call) -> bytes:
