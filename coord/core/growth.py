@@ -6,11 +6,15 @@ removed. The measurement is local to a node and never affects how a command is a
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.sizes import weight_of
-from coord.core.base.table import Table
+from coord.core.base.table import Row, Table
 from coord.core.base.values import Ref
+from coord.core.journal.packing import header_of
+from coord.core.journal.queries import journal_of
 from coord.core.state import State
 
 _RECORD_BYTES: Final = 400  # indexes, timers and the charge itself
@@ -35,7 +39,16 @@ class Growth:
         self.max_memory_bytes = max_memory_bytes
         self.memory: Counter[str] = Counter()
         self.disk: Counter[str] = Counter()
-        self._meters = [_Meter(self, one) for one in state.tables() if one.name not in _NOT_CHARGED]
+        journals = journal_of(state)
+        rows, sealed = journals.tables()
+        self._meters = [
+            _Meter(self, one, partial(_row_in, one))
+            for one in state.tables()
+            if one.name not in (*_NOT_CHARGED, rows.name, sealed.name)
+        ]
+        self._meters.append(_Meter(self, rows, journals.entries.row))
+        self._sealed, self._unsealing = sealed, _Unsealing(self._meters[-1])
+        sealed.listen(self._unsealing)
         for meter in self._meters:
             meter.table.listen(meter)
 
@@ -49,13 +62,17 @@ class Growth:
         """Stop measuring."""
         for meter in self._meters:
             meter.table.unlisten(meter)
+        self._sealed.unlisten(self._unsealing)
         self._meters = []
 
 
 class _Meter:
     """The charges of one table, and its `ChangeListener`."""
 
-    def __init__(self, growth: Growth, table: Table[Any, Any]) -> None:
+    def __init__(
+        self, growth: Growth, table: Table[Any, Any], row_of: Callable[[Any], Row | None]
+    ) -> None:
+        self._row_of = row_of
         self.table = table
         self.changed: dict[Any, _Charge] = {}
         self._growth = growth
@@ -80,7 +97,7 @@ class _Meter:
 
     def update(self) -> None:
         for key, old in self.changed.items():
-            memory, disk = self._measure(key) if key in self.table else (0, 0)
+            memory, disk = self._measure(key)
             memory, disk = max(0, memory - old.memory_before), max(0, disk - old.disk_before)
             self._growth.memory[old.user] += memory - old.memory
             self._growth.disk[old.user] += disk - old.disk
@@ -89,8 +106,27 @@ class _Meter:
         self.changed.clear()
 
     def _measure(self, key: Any) -> tuple[int, int]:
-        row = self.table.row(key)
-        return _RECORD_BYTES + weight_of(row), _referenced_bytes(row)
+        row = self._row_of(key)
+        return (0, 0) if row is None else (_RECORD_BYTES + weight_of(row), _referenced_bytes(row))
+
+
+class _Unsealing:
+    """The `ChangeListener` of sealed journals. Their entries keep their charges until they are
+    purged, and are not charged again to the user whose request unseals them."""
+
+    def __init__(self, entries: _Meter) -> None:
+        self._entries = entries
+
+    def keep(self, key: Any, record: Any) -> None:
+        for number in range(1, header_of(record).length + 1):
+            self._entries.keep((key, number), None)
+
+    def keep_absence(self, key: Any) -> None:
+        pass
+
+
+def _row_in(table: Table[Any, Any], key: Any) -> Row | None:
+    return table.row(key) if key in table else None
 
 
 def _referenced_bytes(row: Any) -> int:

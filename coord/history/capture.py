@@ -259,12 +259,10 @@ class Capture:
         return link.parent, "" if parent is None else parent.queue[1]
 
     def _steps_of(self, serial: int) -> list[tuple[Any, ...]]:
-        journal = self._journal.journals.get(serial)
-        numbers = () if journal is None else range(1, journal.last + 1)
         return [
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal)
             + ((e.detail,) if e.detail and e.is_discarded else ())
-            for e in self._journal.entries.records([(serial, number) for number in numbers])
+            for e in self._journal.entries.of(serial)
         ]
 
     def _add(

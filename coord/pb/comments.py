@@ -859,6 +859,8 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Scheduling.SetLimit": "Creates or replaces a limit. Current usage, spending and failures stay counted.",
     "coord.v1.Scheduling.SetWorker": "Replaces the capabilities of this session's worker. Running tasks are not affected.",
     "coord.v1.Scheduling.TakeLimit": "Acquires a limit for part of a running task, waiting if necessary. It is released when the task's lease ends, if not before.",
+    "coord.v1.SealJournalsRequest": "The log entry with which a leader packs idle journals and moves their outcomes to disk.",
+    "coord.v1.SealJournalsRequest.serials": "The numeric parts of the task IDs.",
     "coord.v1.SendMessageRequest.mailbox": "Exactly one of these three.",
     "coord.v1.SendMessageRequest.reply_within_ms": "Makes a message to a mailbox a request, which can be answered for this long. It gets the header \"request-id\". A repeat with the same message_id returns the first request_id.",
     "coord.v1.SendMessageRequest.value": "As in NewMessage. The header \"sender\" names the sender.",

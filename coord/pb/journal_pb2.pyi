@@ -204,3 +204,11 @@ class Handover(_message.Message):
     wait_key: str
     wait_deadline_ms: int
     def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., wait_key: _Optional[str] = ..., wait_deadline_ms: _Optional[int] = ...) -> None: ...
+
+class SealJournalsRequest(_message.Message):
+    __slots__ = ("header", "serials")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    SERIALS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    serials: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., serials: _Optional[_Iterable[int]] = ...) -> None: ...

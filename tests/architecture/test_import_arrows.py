@@ -312,7 +312,7 @@ ENTRY_POINTS = {
     *("agentnode", "agentnode.__main__", "agentnode.cli", "agentnode.exports"),
     *("coord.core.digest", "coord.core.domains", "coord.core.fences", "coord.core.invariants"),
     *("coord.core.legacy", "coord.core.machine", "coord.core.restore", "coord.core.snapshot"),
-    "coord.core.reserves",
+    *("coord.core.growth", "coord.core.reserves"),
 }
 # The only import against the order: `Agent.run` and `Agent.serve` start a worker.
 UPWARD_IMPORT = ("agentnode.sdk.agent", "agentnode.hosting.host")

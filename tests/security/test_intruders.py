@@ -56,6 +56,7 @@ NO_METHOD: Final = {
     "FireSchedule",
     "SupplyValues",
     "EvictRuns",
+    "SealJournals",
     "AdvanceBackupSchedule",
 }
 """Commands that nodes make themselves, from calls that have cases or from their settings."""

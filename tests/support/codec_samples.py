@@ -34,6 +34,7 @@ from coord.core.journal.calls import JournalCall
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.resolving import ResolveTask
+from coord.core.journal.sealing import SealJournals
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.lease_commands import GrantLease, RenewLease, RevokeLease
 from coord.core.kv.reads import KvRange, SortOrder, SortTarget
@@ -750,6 +751,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER, task_id="t1", note=3, rerun=True, discard=[1, 2], signals=["go"]
         ),
         ResolveTask("t1", 3, True, (1, 2), ("go",)),
+    ),
+    K.SEAL_JOURNALS: (
+        journal_pb2.SealJournalsRequest(header=HEADER, serials=[1, 2]),
+        SealJournals((1, 2)),
     ),
     K.WRITE_JOURNAL: (
         journal_pb2.WriteJournalRequest(

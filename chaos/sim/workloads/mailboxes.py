@@ -102,9 +102,8 @@ class MailboxClient(SimClient):
         serial = serial_of(self._held[0])
 
         def look(state: State) -> bytes:
-            entries = mailbox_tables(state).journals.entries
-            keys = entries.keys_between((serial, 0), (serial + 1, 0))
-            return b" ".join([inline_only(entries[key].outcome) for key in keys])
+            entries = mailbox_tables(state).journals.entries.of(serial)
+            return b" ".join([inline_only(entry.outcome) for entry in entries])
 
         def finish(handled: Any) -> tuple[bool, Any]:
             self._step = lambda: self._end_turn(handled)

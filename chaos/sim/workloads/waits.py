@@ -55,8 +55,7 @@ class Signals:
     def _check_waits(self, state: State, task_id: str) -> None:
         serial, tables = serial_of(task_id), journal_of(state)
         taken, ended = Counter[int](), Counter[int]()
-        for at in tables.entries.keys_between((serial, 0), (serial + 1, 0)):
-            entry = tables.entries[at]
+        for entry in tables.entries.of(serial) if serial in state.tasks else ():
             if entry.state == EntryState.TAKEN:
                 taken[crc_of(self.sent[task_id, entry.key])] += 1
             elif entry.state == EntryState.WAITED:

@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 
 from coord.codec.compressed import Compressible
 from coord.codec.errors import UnreadableValueError
-from coord.codec.lookup import Lookup
+from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import Counted, Kind, row_of
 from coord.codec.scheduling import charges_in
 from coord.codec.tasks.commands import item_error
@@ -20,6 +20,7 @@ from coord.core.journal.commands import JournalItem, JournalWritten, WriteJourna
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.queries import entry_of
 from coord.core.journal.resolving import ResolveTask
+from coord.core.journal.sealing import ENTRIES_AT_ONCE, SEALING_LEVEL, SealJournals
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.records import serial_of
@@ -34,6 +35,7 @@ class JournalKind(Kind):
     WRITE_JOURNAL = 100
     FORK_TASK = 172
     RESOLVE_TASK = 173
+    SEAL_JOURNALS = 101
 
 
 def _fork(m: pb.ForkTaskRequest) -> ForkTask:
@@ -97,6 +99,14 @@ ROWS: Final = (
             Counted("discard", LIMITS.max_journal_entries),
             Counted("signals", LIMITS.max_journal_entries),
         ),
+    ),
+    row_of(
+        JournalKind.SEAL_JOURNALS,
+        SealJournals,
+        request=pb.SealJournalsRequest,
+        encode=header_only(pb.WriteJournalResponse),
+        level=SEALING_LEVEL,
+        counted=(Counted("serials", ENTRIES_AT_ONCE),),
     ),
     row_of(
         JournalKind.WRITE_JOURNAL,

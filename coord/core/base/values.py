@@ -155,13 +155,20 @@ class References:
         elif isinstance(value, Compressed):
             stored, value = value.stored, Ref(value.key, value.size, value.crc)
             self._compressed[value] = stored
-        self._add(namespace, 1, value.size)
+        self.add(namespace, 1, value.size)
         return value
+
+    def move_to_disk(self, namespace: str, plain: bytes) -> Ref:
+        """Do the same as `hold`, but return a reference however small the value is."""
+        ref = ref_of(plain)
+        self._new[ref] = plain
+        self.add(namespace, 1, ref.size)
+        return ref
 
     def drop(self, namespace: str, value: Value) -> None:
         """Record that a record no longer holds a value."""
         if isinstance(value, Ref):
-            self._add(namespace, -1, -value.size)
+            self.add(namespace, -1, -value.size)
 
     def replace(self, namespace: str, old: Value, new: Value) -> Value:
         """Drop one value and hold another."""
@@ -170,13 +177,13 @@ class References:
 
     def disown(self, namespace: str, count: int, size: int) -> None:
         """Move references from a namespace to `OWNERLESS`."""
-        self._add(namespace, -count, -size)
-        self._add(OWNERLESS, count, size)
+        self.add(namespace, -count, -size)
+        self.add(OWNERLESS, count, size)
 
     def restored(self, namespace: str, value: Value) -> None:
         """Count a value of a record that was loaded from a snapshot."""
         if isinstance(value, Ref):
-            self._add(namespace, 1, value.size)
+            self.add(namespace, 1, value.size)
 
     def converted(self, namespace: str, value: Value) -> Value:
         """Return the form in which a record is to hold a value that it already holds."""
@@ -199,7 +206,8 @@ class References:
         self._new, self._compressed = {}, {}
         return [NewValue(ref, form) for ref, form in stored.items()]
 
-    def _add(self, namespace: str, count: int, size: int) -> None:
+    def add(self, namespace: str, count: int, size: int) -> None:
+        """Count references whose sizes add up to `size`. Negative numbers drop them."""
         self.count += count
         self.size += size
         had_count, had_size = self.of_namespace(namespace)
@@ -207,7 +215,7 @@ class References:
         if had_count + count:
             self._by_namespace[namespace] = (had_count + count, had_size + size)
         else:
-            del self._by_namespace[namespace]
+            self._by_namespace.pop(namespace, None)
 
 
 # A CRC is linear: starting from `crc` instead of 0 adds crc * x^(8 * size) modulo its polynomial.

@@ -8,7 +8,7 @@ from coord.core.base.bounds import may_be_beyond
 from coord.core.base.context import Context
 from coord.core.children.state import ChildTables
 from coord.core.extensions.members import settle_orphan
-from coord.core.journal.state import remove_left_journals
+from coord.core.journal.state import remove_left_journals, tables_size
 from coord.core.tasks.extensions import (
     DISK,
     NAMESPACE,
@@ -91,6 +91,7 @@ def used_bytes(ctx: Context, tables: ChildTables, scope: Scope) -> int:
     if scope == DISK:
         return ctx.refs.size
     tasks = tables.tasks
-    runs = tasks.tasks_size + tasks.left_journals_size + tables.flows.size + tasks.extensions.size
+    journals = tables_size(tables.flows.journals)
+    runs = tasks.tasks_size + journals + tables.flows.size + tasks.extensions.size
     others = tasks.blobs.size + tasks.boards.size
     return runs + others - ctx.refs.saved_bytes

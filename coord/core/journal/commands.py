@@ -36,10 +36,11 @@ from coord.core.domain import (
     compression_trim,
     under_way,
 )
-from coord.core.journal import legacy, resolving
+from coord.core.journal import legacy, resolving, sealing
 from coord.core.journal.calls import Recorded
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
+from coord.core.journal.queries import unsealing_us
 from coord.core.journal.state import (
     ENTRY_US,
     Entry,
@@ -154,7 +155,8 @@ def _validate_write(command: WriteJournal, level: int) -> Rejected | None:
 
 
 def _write_cost(state: State, namespace: str, command: WriteJournal) -> int:
-    return sum([ENTRY_US + charges_us(item.report) for item in command.items])
+    cost = sum([ENTRY_US + charges_us(item.report) for item in command.items])
+    return cost + unsealing_us(state, {item.task_id for item in command.items})
 
 
 def _adds(command: WriteJournal) -> bool:
@@ -216,7 +218,7 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         entry = tables.entries.edit((task.serial, number))
         entry.token, entry.attempt, entry.worker = task.token, task.attempt, lease.worker
         entry.state, entry.wall_ms = _BEGUN, ctx.wall_ms
-        journal.open.add(number)
+        tables.journals.edit(task.serial).open.add(number)
     task.mod_revision = ctx.next_revision()
     if lease.progress_due_at_ms:
         note_progress(ctx, task, lease)
@@ -256,7 +258,7 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
         return Written(0, False, full)
     entry = tables.entries.edit((serial, number))
     entry.state, entry.wall_ms = item.state, ctx.wall_ms
-    journal.open.remove(number)
+    tables.journals.edit(serial).open.remove(number)
     set_outcome(ctx, tables, task, entry, item.outcome)
     ctx.next_revision()
     return Written(number)
@@ -294,7 +296,7 @@ WRITE: Final = CommandSpec(
 JOURNAL: Final = Domain(
     "journal",
     tables=make_tables,
-    commands=(WRITE, FORK, resolving.RESOLVE),
+    commands=(WRITE, FORK, resolving.RESOLVE, sealing.SEAL),
     rebuild=rebuild,
     sentences={**SENTENCES, **resolving.SENTENCES},
     check=check,

@@ -113,13 +113,11 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     source = tables.tasks.task_here(ctx, command.task_id)
     if source is None:
         return task_not_found(command.task_id)
-    journal = tables.journals.get(source.serial)
-    length = 0 if journal is None else journal.last
     blobs, calls = tables.tasks.blobs, None
-    entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
+    entries = tables.entries.of(source.serial)
     if ctx.level >= _FORK_POINT_LEVEL:
         calls = open_calls(tables.tasks, source, entries, command.after)
-    refused = _check(tables, source, length, command)
+    refused = _check(tables, source, len(entries), command)
     refused = refused or _check_calls(tables, source, command.after, calls)
     refused = refused or check_upload(ctx, blobs, command.payload)
     refused = refused or _check_approvals(ctx, tables, source, command.after)

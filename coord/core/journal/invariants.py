@@ -7,6 +7,7 @@ from zlib import crc32
 
 from coord.core.base.invariants import invariant
 from coord.core.base.values import Ref, crc_of
+from coord.core.journal.packing import header_of
 from coord.core.journal.state import (
     RESTART_KEY,
     Entry,
@@ -26,6 +27,7 @@ def check(state: State) -> None:
     found: dict[int, list[tuple[int, Entry]]] = {}
     for (serial, number), entry in tables.entries.items():
         found.setdefault(serial, []).append((number, entry))
+    _check_sealed(tables)
     left = 0
     for serial, entries in found.items():
         size = sum(entry.size for _, entry in entries)
@@ -44,9 +46,23 @@ def check(state: State) -> None:
         invariant(newest <= task.token, "entries are those of past holders", task.task_id)
         _check_index(tables.journals[serial], entries)
     invariant(state.task_tables.left_journals_size == left, "bytes of left journals", left)
+    for serial, task in state.tasks.items():
+        invariant(serial in found or not task.journal_size, "a journal has its entries", serial)
     if state.level < 4:
         new = any(task.last_attempt is not None for task in state.tasks.values())
         invariant(not found and not new, "journals and handovers came with level 4", len(found))
+
+
+def _check_sealed(tables: JournalTables) -> None:
+    storage, saved = tables.storage, 0
+    for serial, packed in storage.sealed.items():
+        has_rows = serial in storage.indexes or (serial, 1) in storage.rows
+        invariant(not has_rows, "a sealed journal has no other rows", serial)
+        header, entries = header_of(packed), tables.entries.of(serial)
+        totals = (len(entries), sum([entry.size for entry in entries]))
+        invariant((header.length, header.size) == totals, "totals of a sealed journal", serial)
+        saved += header.saved_bytes
+    invariant(storage.saved_bytes == saved, "bytes that sealing saves", saved)
 
 
 def _check_index(journal: Journal, entries: list[tuple[int, Entry]]) -> None:

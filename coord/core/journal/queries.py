@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from coord.core.base.context import Caller
@@ -17,6 +18,7 @@ from coord.core.tasks.records import LastAttempt, Task, serial_of
 
 MAX_TAIL_BYTES: Final = 65_536
 _MAX_OPEN_BYTES: Final = 16_384
+_UNSEAL_US: Final = 8  # for each entry
 _HAS_WAITED: Final = "the handler has waited"
 _ENTRY_BYTES: Final = 100  # of an entry in a message, beside its key and its outcome
 
@@ -38,10 +40,21 @@ def journal_of(state: State) -> JournalTables:
     return tables
 
 
+def unsealing_us(state: State, task_ids: Iterable[str]) -> int:
+    """Return the extra cost of a command that changes the journals of these tasks."""
+    tables: JournalTables = state.parts["journal"]
+    if not tables.storage.sealed.size:
+        return 0
+    return _UNSEAL_US * sum([tables.journals.sealed_length(serial_of(one)) for one in task_ids])
+
+
 def handover(state: State, task: Task, last: LastAttempt, max_bytes: int) -> Handover:
     """Return what earlier holders have left, with the last `max_bytes` of the journal."""
     reason = error_text(task) if last.returned is None else last.returned or _HAS_WAITED
-    journal = journal_of(state).journals.get(task.serial)
+    journals = journal_of(state).journals
+    if max_bytes < MAX_TAIL_BYTES and (length := journals.sealed_length(task.serial)):
+        return Handover(last, reason, length, (), ())  # a large claim must not decode them all
+    journal = journals.get(task.serial)
     if journal is None:
         return Handover(last, reason, 0, (), ())
     tail = _newest(state, task.serial, range(journal.last, 0, -1), max_bytes)

@@ -111,7 +111,7 @@ def _resolve(ctx: Context, tables: JournalTables, command: ResolveTask) -> Rejec
             return invalid("discard", f"entry {number} is not a step or wait that can run again")
     task = tables.tasks.tasks.edit(task.serial)
     if command.rerun:
-        _discard(ctx, tables, task, journal, command)
+        _discard(ctx, tables, task, tables.journals.edit(task.serial), command)
         task.wait = None
     # There is at most one decision for each note, so even a full journal takes it.
     key, decision = f"{_RESOLVED_KEY}{command.note}", b'"rerun"' if command.rerun else b'"keep"'

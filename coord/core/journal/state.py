@@ -15,6 +15,7 @@ from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
+from coord.core.journal.packing import Header, decode_packed, encode_packed, header_of, pack, unpack
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
@@ -182,34 +183,165 @@ def _decode_entry(row: GivenRow) -> tuple[EntryId, Entry]:
     return (row[0], row[1]), entry
 
 
-class JournalTables:
-    """The entries of all journals, sorted by task and number."""
+class Storage:
+    """Each journal is either `rows` with one of the `indexes`, or one `sealed` row. Other modules
+    use `Entries` and `Indexes`, which hide the difference."""
 
-    __slots__ = ("entries", "journals", "tasks", "undecided")
+    __slots__ = ("_decoded", "_limits", "indexes", "rows", "saved_bytes", "sealed")
 
-    def __init__(self, tasks: TaskTables) -> None:
-        self.tasks = tasks
-        self.entries: Table[EntryId, Entry] = Table(
-            "journal", _encode_entry, _decode_entry, place=300
+    def __init__(self, limits: Limits) -> None:
+        self.rows: Table[EntryId, Entry] = Table("journal", _encode_entry, _decode_entry, place=300)
+        self.sealed: Table[int, bytes] = Table(
+            "sealed_journals", encode_packed, decode_packed, place=301, value_columns=()
         )
         # ---- derived
-        self.journals: ShardedDict[int, Journal] = ShardedDict()  # by the serials of tasks
-        self.undecided: SortedKeys[EntryId] = SortedKeys()  # requests for approval
+        self.indexes: ShardedDict[int, Journal] = ShardedDict()  # by the serials of tasks
+        self.saved_bytes = 0  # of memory, by sealing
+        self._limits = limits
+        self._decoded: tuple[int, Journal, list[Entry]] | None = None  # the last one read
+
+    def decoded(self, serial: int) -> tuple[Journal, list[Entry]]:
+        """Return the index and the entries of a sealed journal, for reading only."""
+        if self._decoded is None or self._decoded[0] != serial:
+            journal, entries = Journal(), [Entry(*one) for one in unpack(self.sealed[serial])]
+            for number, entry in enumerate(entries, 1):
+                journal.count(self._limits, entry)
+                journal.note(number, entry)
+            self._decoded = (serial, journal, entries)
+        return self._decoded[1], self._decoded[2]
+
+    def add_sealed(self, serial: int, entries: list[Entry], size: int) -> None:
+        fields = [
+            (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal, e.detail)
+            for e in entries
+        ]
+        packed = pack(fields, size)
+        self.sealed.insert(serial, packed)
+        self.saved_bytes += header_of(packed).saved_bytes
+
+    def remove_sealed(self, serial: int) -> Header:
+        header = header_of(self.sealed.remove(serial))
+        self.saved_bytes -= header.saved_bytes
+        self._decoded = None
+        return header
+
+    def unseal(self, serial: int) -> Journal | None:
+        """Turn a sealed journal back into rows and return its index. Its outcomes stay on disk."""
+        if not self.sealed.size or serial not in self.sealed:
+            return None
+        journal, entries = self.decoded(serial)
+        self.remove_sealed(serial)
+        for number, entry in enumerate(entries, 1):
+            self.rows.insert((serial, number), entry)
+        self.indexes.put(serial, journal)
+        return journal
+
+
+class Indexes:
+    """The indexes of all journals, sealed or not. Change one only after `edit`."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+
+    def get(self, serial: int) -> Journal | None:
+        """Return the index of a task's journal, or None if that is empty."""
+        storage = self._storage
+        journal = storage.indexes.get(serial)
+        if journal is None and storage.sealed.size and serial in storage.sealed:
+            return storage.decoded(serial)[0]
+        return journal
+
+    def __getitem__(self, serial: int) -> Journal:
+        return self._storage.indexes.get(serial) or self._storage.decoded(serial)[0]
+
+    def edit(self, serial: int) -> Journal:
+        """Return an index that the caller may change. Raises KeyError if there is none."""
+        return self._storage.unseal(serial) or self._storage.indexes[serial]
+
+    def sealed_length(self, serial: int) -> int:
+        """Return how many entries an access to this journal has to decode."""
+        packed = self._storage.sealed.get(serial)
+        return 0 if packed is None else header_of(packed).length
+
+    def items(self) -> list[tuple[int, Journal]]:
+        """Return all indexes. This is slow, and meant for checks."""
+        return self._storage.indexes.items() + [(one, self[one]) for one in self._storage.sealed]
+
+
+class Entries:
+    """The entries of all journals, sealed or not. Change one only after `edit`."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+
+    def get(self, at: EntryId) -> Entry | None:
+        entry = self._storage.rows.get(at)
+        if entry is None and at[0] in self._storage.sealed:
+            entries = self._storage.decoded(at[0])[1]
+            return entries[at[1] - 1] if 0 < at[1] <= len(entries) else None
+        return entry
+
+    def __getitem__(self, at: EntryId) -> Entry:
+        entry = self._storage.rows.get(at) or self.get(at)
+        if entry is None:
+            raise KeyError(at)
+        return entry
+
+    def edit(self, at: EntryId) -> Entry:
+        """Return an entry that the caller may change. Raises KeyError if there is none."""
+        self._storage.unseal(at[0])
+        return self._storage.rows.edit(at)
+
+    def of(self, serial: int) -> list[Entry]:
+        """Return the journal of a task that has not been purged."""
+        storage = self._storage
+        journal = storage.indexes.get(serial)
+        if journal is None:
+            return list(storage.decoded(serial)[1]) if serial in storage.sealed else []
+        return list(storage.rows.records([(serial, at + 1) for at in range(journal.last)]))
+
+    def row(self, at: EntryId) -> Row | None:
+        """Return the row that an entry has while it is not sealed."""
+        entry = self.get(at)
+        return None if entry is None else _encode_entry(at, entry)
+
+    def items(self) -> list[tuple[EntryId, Entry]]:
+        """Return all entries, each journal in order. This is slow, and meant for checks."""
+        found = list(self._storage.rows.items())
+        for serial in self._storage.sealed:
+            found += [((serial, at), entry) for at, entry in enumerate(self.of(serial), 1)]
+        return found
+
+    def values(self) -> list[Entry]:
+        return [entry for _, entry in self.items()]
+
+
+class JournalTables:
+    """The journals of all tasks."""
+
+    __slots__ = ("entries", "journals", "storage", "tasks", "undecided")
+
+    def __init__(self, tasks: TaskTables, limits: Limits) -> None:
+        self.tasks = tasks
+        self.storage = Storage(limits)
+        self.entries = Entries(self.storage)
+        self.journals = Indexes(self.storage)
+        self.undecided: SortedKeys[EntryId] = SortedKeys()  # requests for approval; derived
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.entries]
+        return [self.storage.rows, self.storage.sealed]
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> JournalTables:
     """Return empty journals. They use the tables of tasks, because journals belong to these."""
-    return JournalTables(parts["tasks"])
+    return JournalTables(parts["tasks"], limits)
 
 
 def tables_size(tables: JournalTables) -> int:
-    """Return the size of the journals whose tasks are forgotten. All others are on the account of
-    their tasks."""
-    return tables.tasks.left_journals_size
+    """Return the size of the journals of purged tasks, minus what sealing saves. All others count
+    toward their tasks, as if they were not sealed."""
+    return tables.tasks.left_journals_size - tables.storage.saved_bytes
 
 
 def entry_size(key: str, outcome: Value, signal: str = "") -> int:
@@ -285,18 +417,18 @@ def _check_bytes(
 
 def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> int:
     """Add an entry to the journal of a task, and return its number."""
-    journal = tables.journals.get(task.serial)
+    journal = tables.storage.indexes.get(task.serial) or tables.storage.unseal(task.serial)
     if journal is None:
         journal = Journal()
-        tables.journals.put(task.serial, journal)
+        tables.storage.indexes.put(task.serial, journal)
     number = journal.last + 1
     journal.note(number, entry)
     if journal.approvals:
         _index_approval(tables, task.serial, journal.approvals, entry)
     entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
     journal.count(ctx.limits, entry)
-    _count(task, entry.outcome, 1)
-    tables.entries.insert((task.serial, number), entry)
+    count_reference(task, entry.outcome, 1)
+    tables.storage.rows.insert((task.serial, number), entry)
     grow_journal(tables.tasks, task, entry.size)
     return number
 
@@ -326,36 +458,37 @@ def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, n
     old = entry.outcome
     entry.outcome = ctx.refs.replace(task.queue[0], old, new)
     saved = saved_bytes(ctx.limits, new) - saved_bytes(ctx.limits, old)
-    tables.journals[task.serial].saved += saved
-    _count(task, old, -1)
-    _count(task, entry.outcome, 1)
+    tables.storage.indexes[task.serial].saved += saved
+    count_reference(task, old, -1)
+    count_reference(task, entry.outcome, 1)
     grow_journal(tables.tasks, task, size_of(new) - size_of(old))
 
 
 def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entry]:
     """Empty the journal of a task, and return its entries. They may be added again."""
-    journal = tables.journals.get(task.serial)
+    journal = tables.storage.indexes.get(task.serial) or tables.storage.unseal(task.serial)
     if journal is None:
         return []
-    entries = [tables.entries.remove((task.serial, at)) for at in range(1, journal.last + 1)]
+    entries = [tables.storage.rows.remove((task.serial, at)) for at in range(1, journal.last + 1)]
     for entry in entries:
         ctx.refs.drop(task.queue[0], entry.outcome)
-    tables.journals.discard(task.serial)
+    tables.storage.indexes.discard(task.serial)
     _unlist_all(tables, task.serial)
     task.journal_refs = (0, 0)
     grow_journal(tables.tasks, task, -task.journal_size)
     return entries
 
 
-def _count(task: Task, outcome: Value, times: int) -> None:
+def count_reference(task: Task, outcome: Value, times: int) -> None:
+    """Update `Task.journal_refs` for an outcome that is added (1) or removed (-1)."""
     if type(outcome) is Ref:
         count, size = task.journal_refs
         task.journal_refs = (count + times, size + times * outcome.size)
 
 
 def entries_of(tables: JournalTables) -> Table[EntryId, Entry]:
-    """Return the table of entries."""
-    return tables.entries
+    """Return the table of entries that may need conversion."""
+    return tables.storage.rows
 
 
 def convert(ctx: Context, tables: JournalTables, at: EntryId) -> None:
@@ -377,14 +510,18 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
     tasks, left = tables.tasks, max_steps * _ROWS_FOR_A_STEP
     while left > 0 and tasks.left_journals:
         serial = tasks.left_journals.first()
-        ids = list(islice(tables.entries.keys_between((serial, 0), (serial + 1, 0)), left))
+        if serial in tables.storage.sealed:
+            header = tables.storage.remove_sealed(serial)
+            tasks.left_journals_size -= header.size
+            ctx.refs.add(OWNERLESS, -header.refs, -header.referenced_bytes)
+        ids = list(islice(tables.storage.rows.keys_between((serial, 0), (serial + 1, 0)), left))
         for at in ids:
-            entry = tables.entries.remove(at)
+            entry = tables.storage.rows.remove(at)
             tasks.left_journals_size -= entry.size
             ctx.refs.drop(OWNERLESS, entry.outcome)
         if len(ids) < left:
             tasks.left_journals.pop_first()
-            tables.journals.discard(serial)
+            tables.storage.indexes.discard(serial)
             _unlist_all(tables, serial)
         left -= max(1, len(ids))
     return max_steps - left // _ROWS_FOR_A_STEP
@@ -392,12 +529,12 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
 
 def rebuild(ctx: Context, tables: JournalTables) -> None:
     """Derive the indexes and the sizes from the rows."""
-    tasks, sizes = tables.tasks, dict.fromkeys([serial for serial, _ in tables.entries], 0)
-    for (serial, number), entry in tables.entries.items():
-        journal = tables.journals.get(serial)
+    tasks, sizes = tables.tasks, dict.fromkeys([serial for serial, _ in tables.storage.rows], 0)
+    for (serial, number), entry in tables.storage.rows.items():
+        journal = tables.storage.indexes.get(serial)
         if journal is None:
             journal = Journal()
-            tables.journals.put(serial, journal)
+            tables.storage.indexes.put(serial, journal)
         sizes[serial] += entry.size
         journal.count(ctx.limits, entry)
         journal.note(number, entry)
@@ -407,7 +544,9 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
             owner = tasks.tasks.get(serial)
             ctx.refs.restored(OWNERLESS if owner is None else owner.queue[0], entry.outcome)
             if owner is not None:
-                _count(owner, entry.outcome, 1)
+                count_reference(owner, entry.outcome, 1)
+    for serial, packed in tables.storage.sealed.items():
+        sizes[serial] = _rebuild_sealed(ctx, tables, serial, packed)
     for serial, size in sizes.items():
         task = tasks.tasks.get(serial)
         if task is None:
@@ -415,3 +554,17 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
             tasks.left_journals_size += size
         else:
             grow_journal(tasks, task, size)
+
+
+def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: bytes) -> int:
+    """Count a sealed journal and return its size. Only one with approvals has to be decoded."""
+    header, task = header_of(packed), tables.tasks.tasks.get(serial)
+    tables.storage.saved_bytes += header.saved_bytes
+    ctx.refs.add(OWNERLESS if task is None else task.queue[0], header.refs, header.referenced_bytes)
+    if task is not None:
+        task.journal_refs = (header.refs, header.referenced_bytes)
+    if APPROVAL.encode() in packed:
+        journal, entries = tables.storage.decoded(serial)
+        for entry in entries:
+            _index_approval(tables, serial, journal.approvals or {}, entry)
+    return header.size

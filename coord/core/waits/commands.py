@@ -33,6 +33,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Value
 from coord.core.domain import CommandSpec, Domain, always, compression_trim, under_way
 from coord.core.journal.approvals import APPROVALS_LEVEL, approval_in
+from coord.core.journal.queries import unsealing_us
 from coord.core.journal.state import (
     Entry,
     EntryState,
@@ -82,7 +83,7 @@ def _size(tables: WaitTables) -> int:
 
 
 def _cost(state: State, namespace: str, command: WaitTask | SignalTask) -> int:
-    return _COMMAND_US
+    return _COMMAND_US + unsealing_us(state, (command.task_id,))
 
 
 def _settle(ctx: Context, tables: WaitTables, command: WaitTask | SignalTask) -> None:
@@ -166,7 +167,7 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
     is_over = _has_timed_out(ctx, task, command.key)
     signal = None if is_over else _first(journal, command.names)
     if signal is not None:
-        name, value = _take(ctx, journals, task, journal, signal)
+        name, value = _take(ctx, journals, task, journals.journals.edit(task.serial), signal)
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, name, value))
     if is_over or command.timeout_ms == 0:
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, "", b""))

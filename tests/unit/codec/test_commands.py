@@ -185,6 +185,7 @@ def test_numbers_are_for_ever() -> None:
         "FORK_WORKFLOW": 171,
         "FORK_TASK": 172,
         "RESOLVE_TASK": 173,
+        "SEAL_JOURNALS": 101,
     }
 
 

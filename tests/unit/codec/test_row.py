@@ -30,6 +30,7 @@ def test_commands_that_only_nodes_create_have_no_method() -> None:
         "FIRE_SCHEDULE",
         "MATCH_TASKS",
         "RECORD_AUDIT",
+        "SEAL_JOURNALS",
         "SUPPLY_VALUES",
         "USE_JOIN_TOKEN",
     }

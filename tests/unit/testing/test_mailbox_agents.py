@@ -253,7 +253,7 @@ async def test_the_work_for_each_message_is_constant(count: int) -> None:
         state = checked_state(cluster)
     assert work["total"] == sum(range(count))
     assert work["iterations"] <= 1.5 * count
-    assert max(work["journal"], len(state.parts["journal"].entries)) <= batch + 1
+    assert max(work["journal"], len(state.parts["journal"].entries.items())) <= batch + 1
 
 
 async def test_durable_output_survives_restarts(cluster: LocalCluster) -> None:
