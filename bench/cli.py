@@ -22,6 +22,7 @@ from bench.report.results import Results
 from bench.scenarios import QUICK, SCENARIOS
 from bench.systems import PEERS
 from bench.systems.base import System
+from bench.systems.checkout import CheckoutSystem
 from bench.systems.coord import CoordSystem
 
 QUICK_TIMING = Timing(
@@ -45,6 +46,8 @@ QUICK_TIMING = Timing(
     agent_steady_s=3.0,
     suspended=50,
     lost_runs=50,
+    active_agents=(10,),
+    model_call_s=0.1,
     blob_bytes=32 << 20,
     task_rate=300.0,
 )
@@ -87,6 +90,7 @@ class Options:
     report: Report
     earlier: tuple[Path, ...]
     directory: Path | None
+    checkouts: tuple[Path, ...] = ()
 
 
 def parse(arguments: Sequence[str]) -> Options:
@@ -94,6 +98,8 @@ def parse(arguments: Sequence[str]) -> Options:
     add = parser.add_argument
     add("--scenario", type=_names(SCENARIOS), metavar="A,B", help="only these (default all)")
     add("--peers", type=_names(PEERS), default=(), metavar="A,B", help=f"all, or {_list(PEERS)}")
+    add("--checkout", type=_paths, default=(), metavar="DIR,DIR", help="other versions of coord")
+    add("--active", type=_counts, metavar="200,1000", help="active agents (default: find the most)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
     add("--rounds", type=at_least_one, help="default 3; quick 1")
     add("--duration", type=duration_s, metavar="S", help="of one point (default 5; quick 1)")
@@ -121,6 +127,7 @@ def parse(arguments: Sequence[str]) -> Options:
         report=Report(found.json, found.markdown, found.plot),
         earlier=found.earlier,
         directory=found.dir,
+        checkouts=found.checkout,
     )
 
 
@@ -128,6 +135,7 @@ def _timing(found: argparse.Namespace) -> Timing:
     base = QUICK_TIMING if found.quick else FULL_TIMING if found.full else Timing()
     return replace(
         base,
+        active_agents=found.active or base.active_agents,
         warmup_s=base.warmup_s if found.warmup is None else found.warmup,
         duration_s=base.duration_s if found.duration is None else found.duration,
     )
@@ -163,6 +171,7 @@ def run(options: Options, command: str, progress: Console, output: Console) -> i
         return 0
     scenarios = [SCENARIOS[name] for name in options.scenarios]
     systems: list[System] = [CoordSystem(nodes) for nodes in options.nodes]
+    systems += [CheckoutSystem(root) for root in options.checkouts]
     systems += [PEERS[name]() for name in options.peers]
     with Place(options.directory) as place:
         results = Results([command], describe(place.path, place.filesystem))
@@ -175,7 +184,7 @@ def run(options: Options, command: str, progress: Console, output: Console) -> i
             if results.samples:
                 options.report.make(results, output)
     failed = [sample for sample in results.samples if sample.error]
-    ours = {system.label for system in systems[: len(options.nodes)]}
+    ours = {system.label for system in systems[: len(options.nodes) + len(options.checkouts)]}
     return 1 if failed or ours & results.not_run.keys() else 0
 
 
@@ -203,6 +212,10 @@ def _names(known: object) -> Callable[[str], tuple[str, ...]]:
 
 def _paths(text: str) -> tuple[Path, ...]:
     return tuple(Path(part) for part in text.split(","))
+
+
+def _counts(text: str) -> tuple[int, ...]:
+    return tuple(at_least_one(part) for part in text.split(","))
 
 
 def _sizes(text: str) -> tuple[int, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import itertools
 import random
@@ -37,3 +38,10 @@ def reply(run: str, step: int, size: int) -> str:
     corpus = _corpus()
     start = zlib.crc32(head.encode()) % (len(corpus) - size)
     return (head + corpus[start : start + size])[:size]
+
+
+async def think(run: str, step: int, size: int, call_s: float = 0.0) -> str:
+    """Simulate a model call that takes `call_s`."""
+    if call_s:
+        await asyncio.sleep(call_s)
+    return reply(run, step, size)

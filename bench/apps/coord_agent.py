@@ -6,22 +6,20 @@ import asyncio
 import socket
 
 from agentnode import Agent, Context
-from bench.apps.agent_work import QUEUE, STEPS, reply
+from bench.apps.agent_work import QUEUE, STEPS, think
 
 LINGER_S = 3.0
 
 agent = Agent()
 
 
-async def think(run: str, step: int, size: int) -> str:
-    return reply(run, step, size)
-
-
 @agent.task(queue=QUEUE)
-async def agent_run(ctx: Context, run: str, size: int, suspend: bool = False) -> str:
+async def agent_run(
+    ctx: Context, run: str, size: int, suspend: bool = False, call_s: float = 0.0
+) -> str:
     text = ""
     for step in range(STEPS):
-        text = await ctx.step(think, run, step, size)
+        text = await ctx.step(think, run, step, size, call_s)
     if suspend:
         await ctx.wait("resume")
     return text

@@ -10,8 +10,7 @@ import sys
 import uvloop
 
 from agentnode import Agent, Context
-from bench.apps.agent_work import STEPS
-from bench.apps.coord_agent import think
+from bench.apps.agent_work import STEPS, think
 from coord.client import Client
 
 _SESSION_TTL_MS = 600_000

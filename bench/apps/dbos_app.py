@@ -6,13 +6,13 @@ import importlib
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
-from bench.apps.agent_work import STEPS, reply
+from bench.apps.agent_work import STEPS, think
 from bench.drivers.base import CHAIN_STEPS, CHAINS
 
 
 class Workflows(NamedTuple):
     chain: Callable[[str], Awaitable[str]]
-    agent_run: Callable[[str, int], Awaitable[str]]
+    agent_run: Callable[[str, int, float], Awaitable[str]]
 
 
 def launch(url: str) -> Workflows:
@@ -29,9 +29,6 @@ def launch(url: str) -> Workflows:
     async def noop(data: str) -> str:
         return data
 
-    async def think(run: str, step: int, size: int) -> str:
-        return reply(run, step, size)
-
     noop_step, think_step = dbos.step()(noop), dbos.step()(think)
 
     async def chain(data: str) -> str:
@@ -39,10 +36,10 @@ def launch(url: str) -> Workflows:
             data = await noop_step(data)
         return data
 
-    async def agent_run(run: str, size: int) -> str:
+    async def agent_run(run: str, size: int, call_s: float) -> str:
         text = ""
         for step in range(STEPS):
-            text = await think_step(run, step, size)
+            text = await think_step(run, step, size, call_s)
         return text
 
     workflows = Workflows(dbos.workflow()(chain), dbos.workflow()(agent_run))

@@ -5,21 +5,22 @@ from __future__ import annotations
 import importlib
 from typing import Any
 
-from bench.apps.agent_work import STEPS, reply
+from bench.apps.agent_work import STEPS, think
 
 restate: Any = importlib.import_module("restate")
 service = restate.Service("Agent")
-
-
-async def think(run: str, step: int, size: int) -> str:
-    return reply(run, step, size)
 
 
 async def agent_run(ctx: Any, request: dict[str, Any]) -> str:
     text = ""
     for step in range(STEPS):
         text = await ctx.run_typed(
-            "think", think, run=request["run"], step=step, size=request["size"]
+            "think",
+            think,
+            run=request["run"],
+            step=step,
+            size=request["size"],
+            call_s=request.get("call_s", 0),
         )
     return text
 

@@ -1,7 +1,8 @@
-"""The agent run for Temporal. Run this module with the server's address to start a worker.
+"""The agent run for Temporal. Run this module with an address and slots to start a worker.
 
-Steps are local activities, which is Temporal's recommendation for short calls. It records those
-that finish together in one write, so it does less durable work here than the other systems."""
+Instant steps are local activities, which is Temporal's recommendation for short calls. It records
+those that finish together in one write, so it does less durable work than the other systems. Model
+calls are regular activities, so that each outcome is durable before the next call."""
 
 from __future__ import annotations
 
@@ -12,27 +13,24 @@ from typing import Any
 
 import uvloop
 
-from bench.apps.agent_work import QUEUE, RUNS_IN_FLIGHT, STEPS, reply
+from bench.apps.agent_work import QUEUE, STEPS, think
 
 activity: Any = importlib.import_module("temporalio.activity")
 workflow: Any = importlib.import_module("temporalio.workflow")
 
 
-async def think(run: str, step: int, size: int) -> str:
-    return reply(run, step, size)
-
-
 class AgentRun:
-    async def run(self, run: str, size: int) -> str:
+    async def run(self, run: str, size: int, call_s: float) -> str:
+        execute = workflow.execute_activity if call_s else workflow.execute_local_activity
         text = ""
         for step in range(STEPS):
-            text = await workflow.execute_local_activity(
-                think, args=[run, step, size], start_to_close_timeout=timedelta(seconds=60)
+            text = await execute(
+                think, args=[run, step, size, call_s], start_to_close_timeout=timedelta(seconds=60)
             )
         return text
 
 
-async def serve(address: str) -> None:
+async def serve(address: str, slots: int) -> None:
     workflow.run(AgentRun.run)
     client = await importlib.import_module("temporalio.client").Client.connect(address)
     worker = importlib.import_module("temporalio.worker").Worker(
@@ -40,11 +38,13 @@ async def serve(address: str) -> None:
         task_queue=QUEUE,
         workflows=[workflow.defn(sandboxed=False)(AgentRun)],
         activities=[activity.defn(think)],
-        max_concurrent_workflow_tasks=2 * RUNS_IN_FLIGHT,
-        max_concurrent_local_activities=2 * RUNS_IN_FLIGHT,
+        max_concurrent_workflow_tasks=2 * slots,
+        max_concurrent_local_activities=2 * slots,
+        max_concurrent_activities=2 * slots,
+        max_cached_workflows=max(1_000, 2 * slots),
     )
     await worker.run()
 
 
 if __name__ == "__main__":
-    uvloop.run(serve(sys.argv[1]))
+    uvloop.run(serve(sys.argv[1], int(sys.argv[2])))

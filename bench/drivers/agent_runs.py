@@ -35,7 +35,9 @@ class RestateDriver(Driver):
     _session: Any
 
     async def open(self, job: Job) -> None:
-        self._session = importlib.import_module("aiohttp").ClientSession(raise_for_status=True)
+        aiohttp = importlib.import_module("aiohttp")
+        unlimited = aiohttp.TCPConnector(limit=0)
+        self._session = aiohttp.ClientSession(connector=unlimited, raise_for_status=True)
 
     async def close(self) -> None:
         await self._session.close()
@@ -45,7 +47,8 @@ class RestateDriver(Driver):
 
         async def run(name: str, size: int) -> str:
             url = f"{next(nodes)}/Agent/agent_run"
-            async with self._session.post(url, json={"run": name, "size": size}) as response:
+            request = {"run": name, "size": size, "call_s": job.model_call_s}
+            async with self._session.post(url, json=request) as response:
                 text: str = await response.json()
                 return text
 
@@ -67,7 +70,7 @@ class TemporalDriver(Driver):
     def op_agent_run(self, job: Job) -> Operation:
         async def run(name: str, size: int) -> str:
             text: str = await self._client.execute_workflow(
-                "AgentRun", args=[name, size], id=name, task_queue=QUEUE
+                "AgentRun", args=[name, size, job.model_call_s], id=name, task_queue=QUEUE
             )
             return text
 

@@ -58,7 +58,7 @@ class CoordSdkDriver(Driver):
             task = task.options(retention_ms=int(job.connect["retention_ms"]))
 
         async def run(name: str, size: int) -> str:
-            handle = await task.submit(name, size)
+            handle = await task.submit(name, size, call_s=job.model_call_s)
             return await handle.result()
 
         return checked_runs(job, run)

@@ -108,7 +108,8 @@ class DbosDriver(Driver):
         return chain
 
     def op_agent_run(self, job: Job) -> Operation:
-        return checked_runs(job, self._workflows.agent_run)
+        run = self._workflows.agent_run
+        return checked_runs(job, lambda name, size: run(name, size, job.model_call_s))
 
 
 class ProcrastinateDriver(Driver):

@@ -52,6 +52,8 @@ class Timing:
     agent_steady_s: float = 30.0  # agent runs with a retention of a tenth of this time
     suspended: int = 1_000  # tasks that wait with a large journal
     lost_runs: int = 1_000  # active on a worker that is killed
+    active_agents: tuple[int, ...] = ()  # if empty, search for the most
+    model_call_s: float = 1.0
     blob_bytes: int = 1 << 30
     task_rate: float = 1_157.0  # 100 million tasks a day
 
@@ -89,7 +91,8 @@ class Bench:
         """Run the job and return its outcome unchanged. `on_begin` is called when the measured part
         begins."""
         timeout_s = 600.0 if job.count else job.warmup_s + job.duration_s + 90.0
-        with client(CLIENT, self.directory / f"client-{job.name}.log") as process:
+        log = self.directory / f"client-{job.name}.log"
+        with client(CLIENT, log, system.client_environment()) as process:
             process.send(job.to_json())
             began = process.expect("phase", timeout_s)
             assert began
@@ -103,6 +106,7 @@ class Bench:
         return outcome, {
             "server_cores": max(after[0] - before[0], 0.0) / seconds,
             "client_cores": max(after[1] - before[1], 0.0) / seconds,
+            "client_cpu_s": max(after[1] - before[1], 0.0),
         }
 
     def settle(self, system: System) -> None:
@@ -188,7 +192,9 @@ class ClientProcess:
 
 
 @contextmanager
-def client(argv: list[str], log: Path) -> Iterator[ClientProcess]:
+def client(
+    argv: list[str], log: Path, env: Mapping[str, str] | None = None
+) -> Iterator[ClientProcess]:
     """Run a client process within the context."""
     with (
         log.open("w", encoding="utf-8") as errors,
@@ -200,6 +206,7 @@ def client(argv: list[str], log: Path) -> Iterator[ClientProcess]:
             text=True,
             bufsize=1,
             cwd=ROOT,
+            env={**os.environ, **(env or {})},
             start_new_session=True,
         ) as process,
     ):

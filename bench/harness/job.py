@@ -37,6 +37,7 @@ class Job:
     rate: float = 0.0
     count: int = 0
     seed: int = 1
+    model_call_s: float = 0.0  # the duration of each step of an agent run
 
     def to_json(self) -> str:
         return json.dumps(dataclasses.asdict(self))

@@ -239,6 +239,16 @@ def disk_bytes(directory: Path) -> int:
     return total
 
 
+def need_memory(size: float) -> None:
+    """Raise BenchError unless `size` bytes of memory are available."""
+    free = psutil.virtual_memory().available
+    if free < size:
+        raise BenchError(
+            f"this scenario needs {size / 1e9:.1f} GB of memory, but only {free / 1e9:.1f} GB are "
+            "available. Stop other programs, or use a larger machine."
+        )
+
+
 def need_disk(directory: Path, size: float) -> None:
     """Raise BenchError unless the directory's file system has `size` bytes free."""
     free = shutil.disk_usage(directory).free

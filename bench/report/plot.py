@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from html import escape
 
 WIDTH = 860
@@ -59,6 +59,19 @@ class Drawing:
         self._parts.append(
             f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{top:.1f}" y2="{bottom:.1f}" class="{kind}"/>'
         )
+
+    def horizontal(self, left: float, right: float, kind: str) -> None:
+        self._parts.append(f'<path d="M{left:.1f} {self.y:.1f}H{right:.1f}" class="{kind}"/>')
+
+    def curve(self, points: Sequence[tuple[float, float]], colour: str) -> None:
+        """Draw connected dots, and leave `y` at the last one."""
+        path = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
+        self._parts.append(
+            f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"/>'
+        )
+        for x, y in points:
+            self.y = y
+            self.dot(x, 3.5, colour)
 
     def legend(self, colours: Iterable[tuple[str, str]]) -> None:
         """Draw names beside their colours, in one line."""

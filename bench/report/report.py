@@ -10,13 +10,14 @@ from pathlib import Path
 from rich.console import Console
 
 from bench.errors import BenchError
-from bench.report import markdown
+from bench.report import delay_plot, markdown
 from bench.report.figures import Figures
 from bench.report.plots import latencies_svg, ratios_svg
 from bench.report.results import Results
 from bench.report.table import show
 from bench.report.targets import judge, to_dicts
 from bench.scenarios import SCENARIOS
+from bench.scenarios.concurrency import active_agents
 
 ALL = tuple(SCENARIOS.values())
 RATIOS = "Speed relative to other systems"
@@ -25,8 +26,8 @@ LATENCIES = "Latency"
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The files to write. `plot` names the plot of the ratios; the plot of the latencies is written
-    beside it."""
+    """The files to write. `plot` names the plot of the ratios; the other plots are written
+    alongside it."""
 
     json: Path | None = None
     markdown: Path | None = None
@@ -42,19 +43,29 @@ class Report:
                 "targets": to_dicts(findings),
             }
             _write(self.json, json.dumps(found, indent=2) + "\n")
-        if self.plot is not None:
-            _write(self.plot, ratios_svg(figures))
-            _write(latency_plot(self.plot), latencies_svg(figures))
+        plots = self._plots(results, figures)
+        for _, path, svg in plots:
+            _write(path, svg)
         if self.markdown is not None:
-            page = markdown.page(results, ALL, self._pictures(self.markdown))
+            folder = self.markdown.parent
+            pictures = [(title, os.path.relpath(path, folder)) for title, path, _ in plots]
+            page = markdown.page(results, ALL, pictures)
             _write(self.markdown, page)
         show(results, ALL, findings, output)
 
-    def _pictures(self, page: Path) -> list[tuple[str, str]]:
+    def _plots(self, results: Results, figures: Figures) -> list[tuple[str, Path, str]]:
+        """Return the title, path and content of each plot."""
         if self.plot is None:
             return []
-        plots = ((RATIOS, self.plot), (LATENCIES, latency_plot(self.plot)))
-        return [(text, os.path.relpath(path, page.parent)) for text, path in plots]
+        plots = [
+            (RATIOS, self.plot, ratios_svg(figures)),
+            (LATENCIES, latency_plot(self.plot), latencies_svg(figures)),
+        ]
+        if svg := delay_plot.delays_svg(results.rows(active_agents.SCENARIO)):
+            plots.insert(
+                0, (delay_plot.TITLE, self.plot.with_stem(f"{self.plot.stem}-agents"), svg)
+            )
+        return plots
 
 
 def latency_plot(plot: Path) -> Path:

@@ -20,9 +20,9 @@ REPORT: Final = "probe.json"
 AT_ONCE: Final = "--at-once"
 
 
-def probed_command(config: Path) -> list[str]:
+def probed_command(config: Path, checkout: Path | None = None) -> list[str]:
     """Return the command that runs a probed node, in any working directory."""
-    root = str(Path(__file__).resolve().parents[2])
+    root = str(checkout or Path(__file__).resolve().parents[2])
     run = "runpy.run_module('bench.state.probed_node', run_name='__main__')"
     code = f"import runpy, sys; sys.path.insert(0, {root!r}); {run}"
     return [sys.executable, "-c", code, str(config)]

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import ClassVar
 
+from bench.apps.agent_work import RUNS_IN_FLIGHT
 from bench.errors import NotAvailableError
 
 
@@ -80,9 +81,24 @@ class System(ABC):
         yield {}
 
     @contextmanager
-    def agent_worker(self, directory: Path) -> Iterator[None]:
-        """Run the worker for the operation `agent_run`, if the system needs one."""
-        yield
+    def agent_worker(
+        self, directory: Path, slots: int = RUNS_IN_FLIGHT, processes: int = 1
+    ) -> Iterator[list[int]]:
+        """Run workers with `slots` slots each for the operation `agent_run`, if the system needs
+        any. Yields their process IDs."""
+        yield []
+
+    def agent_worker_counts(self, slots: int, cores: int) -> range:
+        """Return the numbers of worker processes that are worth trying for `slots` in total."""
+        return range(1, cores + 2)
+
+    def pids_by_role(self) -> dict[str, list[int]]:
+        """Return the groups of server processes whose CPU time is reported."""
+        return {"servers": self.pids()}
+
+    def client_environment(self) -> dict[str, str]:
+        """Return additional environment variables for callers and workers."""
+        return {}
 
 
 def find_program(name: str) -> str:

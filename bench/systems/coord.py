@@ -26,6 +26,7 @@ class CoordSystem(System):
     `secure` one has TLS and rules."""
 
     name = "coord"
+    max_worker_slots = 1_000
     operations = frozenset(
         {
             *("cycle", "fill", "put", "steady_put", "get", "unary_get", "txn", "lock", "lease"),
@@ -84,12 +85,15 @@ class CoordSystem(System):
             settings=self.settings,
             secure=self._secure,
             metrics=self._metrics,
-            node_command=probed_command,
+            node_command=self.node_command,
         )
         try:
             self._cluster.up()
         except LocalClusterError as error:
             raise BenchError(str(error)) from error
+
+    def node_command(self, config: Path) -> list[str]:
+        return probed_command(config)
 
     def stop(self) -> None:
         if self._cluster is not None and self._cluster.exists:
@@ -125,6 +129,11 @@ class CoordSystem(System):
 
     def pids(self) -> list[int]:
         return list(self.cluster.pids.values())
+
+    def pids_by_role(self) -> dict[str, list[int]]:
+        leader = self.leader_pid()
+        followers = [pid for pid in self.pids() if pid != leader]
+        return {"leader": [leader], "followers": followers}
 
     def watch_pauses(self) -> None:
         for pid in self._probes():
@@ -168,14 +177,23 @@ class CoordSystem(System):
             yield {"queue": queue}
 
     @contextmanager
-    def agent_worker(self, directory: Path, slots: int = RUNS_IN_FLIGHT) -> Iterator[None]:
+    def agent_worker(
+        self, directory: Path, slots: int = RUNS_IN_FLIGHT, processes: int = 1
+    ) -> Iterator[list[int]]:
         argv = [
             *(sys.executable, "-m", "agentnode", "run", "bench.apps.coord_agent:agent"),
             *("--slots", str(slots), "--log-level", "warning"),
         ]
         env = {"COORD_ENDPOINTS": self.connect()["endpoints"], "PYTHONPATH": str(ROOT)}
-        worker = Child(argv, directory / "worker.log", env=env)
-        try:
-            yield
-        finally:
-            worker.stop()
+        env |= self.client_environment()
+        with ExitStack() as stack:
+            pids = []
+            for number in range(processes):
+                worker = Child(argv, directory / f"worker{number}.log", env=env)
+                stack.callback(worker.stop)
+                pids.append(worker.pid)
+            yield pids
+
+    def agent_worker_counts(self, slots: int, cores: int) -> range:
+        fewest = -(-slots // self.max_worker_slots)
+        return range(fewest, fewest + cores + 1)

@@ -13,6 +13,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import ClassVar
 
+from bench.apps.agent_work import RUNS_IN_FLIGHT
 from bench.harness.workspace import ROOT, Child, free_ports, listens
 from bench.systems.base import System, find_program, need_module
 
@@ -55,7 +56,6 @@ class RestateSystem(System):
     name = "restate"
     operations = frozenset({"agent_run"})
     server: ClassVar[str] = "granian"
-    processes: ClassVar[int] = 1
 
     def __init__(self) -> None:
         self._nodes: list[Child] = []
@@ -110,19 +110,22 @@ class RestateSystem(System):
         return (
             f"{version}, {NODES} nodes, {NODES} partitions, 2 synced copies; "
             f"SDK {metadata.version('restate-sdk')} in {self.server} "
-            f"{metadata.version(self.server)}, worker processes: {self.processes}"
+            f"{metadata.version(self.server)}"
         )
 
     def server_arguments(self) -> list[str]:
         return [
             *("--interface", "asgi", "--http", "2", "--loop", "uvloop", "--log-level", "warning"),
             *("--host", "127.0.0.1", "--port", str(self._service)),
+            *("--http2-max-concurrent-streams", "20000"),
         ]
 
     @contextmanager
-    def agent_worker(self, directory: Path) -> Iterator[None]:
+    def agent_worker(
+        self, directory: Path, slots: int = RUNS_IN_FLIGHT, processes: int = 1
+    ) -> Iterator[list[int]]:
         argv = [sys.executable, "-m", self.server, *self.server_arguments()]
-        argv += ["--workers", str(self.processes), APP]
+        argv += ["--workers", str(processes), APP]
         worker = Child(argv, directory / "worker.log", env={"PYTHONPATH": str(ROOT)})
         try:
             worker.wait_until(lambda: listens(self._service), "waiting for the ASGI server")
@@ -133,7 +136,7 @@ class RestateSystem(System):
                 url = f"http://127.0.0.1:{port}/Agent/agent_run"
                 first = {"run": "first", "size": 100}
                 worker.wait_until(partial(_succeeds, url, first), "calling it", STARTS_S)
-            yield
+            yield [worker.pid]
         finally:
             worker.stop()
 

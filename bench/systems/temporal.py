@@ -5,10 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from importlib import metadata
 from pathlib import Path
 
+from bench.apps.agent_work import RUNS_IN_FLIGHT
 from bench.harness.workspace import ROOT, Child, free_ports
 from bench.systems.base import System, find_program, need_module
 
@@ -61,14 +62,20 @@ class TemporalSystem(System):
         server = done.stdout.partition("(")[2].partition(",")[0]
         return (
             f"Temporal {server}, development server on SQLite in WAL mode, no replica; "
-            f"SDK {metadata.version('temporalio')}, steps as local activities, no sandbox"
+            f"SDK {metadata.version('temporalio')}, instant steps as local activities, no sandbox"
         )
 
     @contextmanager
-    def agent_worker(self, directory: Path) -> Iterator[None]:
-        argv = [sys.executable, "-m", "bench.apps.temporal_agent", self._address]
-        worker = Child(argv, directory / "worker.log", env={"PYTHONPATH": str(ROOT)})
-        try:
-            yield
-        finally:
-            worker.stop()
+    def agent_worker(
+        self, directory: Path, slots: int = RUNS_IN_FLIGHT, processes: int = 1
+    ) -> Iterator[list[int]]:
+        argv = [sys.executable, "-m", "bench.apps.temporal_agent", self._address, str(slots)]
+        with ExitStack() as stack:
+            pids = []
+            for number in range(processes):
+                worker = Child(
+                    argv, directory / f"worker{number}.log", env={"PYTHONPATH": str(ROOT)}
+                )
+                stack.callback(worker.stop)
+                pids.append(worker.pid)
+            yield pids

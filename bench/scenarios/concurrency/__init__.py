@@ -1,0 +1,1 @@
+"""Scenarios with many agents at the same time."""
