@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import re
+from pathlib import Path
 
 import httpx
 import pytest
 
-from coord.client import Client
+from coord.client import Client, sync
 from coord.embedded.directory import Directory
-from coord.embedded.store import is_cluster_configured, store_for_command
+from coord.embedded.store import close_stores, is_cluster_configured, store_for_command, use_store
+from coord.localcluster import free_base_port
 from coord.security.credentials import Origin
 from tests.support.coord_command import coord_here
 from tests.support.ports import free_port
@@ -75,3 +77,30 @@ def test_the_dashboard_needs_the_url_that_it_prints(site: Site, root: str) -> No
                 assert secret not in answer.text
     web.terminate()
     assert web.wait() == 0
+
+
+@pytest.mark.long
+def test_a_backup_moves_a_running_task_to_three_nodes(
+    site: Site, capsys: Capture, tmp_path: Path
+) -> None:
+    def coord(*arguments: str) -> None:
+        done = coord_here(capsys, *arguments)
+        assert done.returncode == 0, done.stderr
+
+    payload = bytes(range(256)) * 1_000
+    with use_store() as store, sync.Client(store.endpoint, compress=False) as client:
+        task_id = client.tasks.submit("work", payload).task_id
+        client.tasks.claim(["work"], lease_ttl_ms=600_000)
+        coord("backup", "create", "backups")
+    close_stores()
+    (backup,) = site.path.parent.glob("backups/*.backup")
+    port, nodes = free_base_port(3), f"--dir={tmp_path / 'nodes'}"
+    try:
+        coord("local", "up", nodes, "--no-web", f"--base-port={port}", f"--restore={backup}")
+        coord("cluster", "resume", f"--endpoints=127.0.0.1:{port}")
+        with sync.Client(f"127.0.0.1:{port}") as client:
+            assert len(client.cluster.status().members) == 3
+            (task,) = client.tasks.claim(["work"], wait_ms=30_000)
+            assert (task.task_id, task.payload) == (task_id, payload)
+    finally:
+        coord_here(capsys, "local", "down", nodes)
