@@ -28,7 +28,7 @@ from coord.terminal.systems import is_posix, needs_posix
 
 _COROUTINE_SLOTS: Final = 100
 _THREAD_SLOTS: Final = 8
-_TIMEOUTS: Final = {"drain_timeout_ms": 5_000, "connect_timeout_ms": 5_000}
+_TIMEOUTS: Final[dict[str, Any]] = {"drain_timeout_ms": 5_000, "connect_timeout_ms": 5_000}
 
 
 class _Serving(NamedTuple):

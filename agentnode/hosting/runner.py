@@ -19,7 +19,6 @@ from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
 from agentnode.hosting.leaving import EffectCounter
 from agentnode.runners.in_process import RegistryRunner
-from agentnode.runners.loading import reference_to
 from agentnode.runners.process_pool import IsolatingRunner
 
 _BUSY: Final = Unhandled("all of the worker's handler processes are busy", delay_ms=1_000)
@@ -34,7 +33,7 @@ class HostedRunner(IsolatingRunner):
     """See the module."""
 
     def __init__(self, registry: Registry) -> None:
-        super().__init__(registry, reference_to(registry), os.getcwd())
+        super().__init__(registry, _reference_to(registry), os.getcwd())
         self._max_computing = max(2, os.cpu_count() or 1)
         self._computing: set[HeldTask] = set()
         self._changed = asyncio.Event()
@@ -87,3 +86,25 @@ class HostedRunner(IsolatingRunner):
     async def aclose(self) -> None:
         """Stop the idle processes, because the application may keep running."""
         await asyncio.gather(*[one.close() for one in self._idle])
+
+
+def _reference_to(registry: Registry) -> str:
+    """Return the reference with which another process loads the handlers that have `process=True`,
+    or "" if no module has their agent."""
+    homes = list(dict.fromkeys(one.function.__module__ for one in registry if one.process))
+    if not homes:
+        return ""
+    # Only the application's own entry point is sure to import several modules.
+    for name in [*homes, "__main__"] if len(homes) == 1 else ["__main__", *reversed(homes)]:
+        members = getattr(sys.modules.get(name), "__dict__", {})
+        spec, path = members.get("__spec__"), str(members.get("__file__"))
+        source = spec.name if spec is not None and spec.parent else path
+        for attribute, value in list(members.items()):
+            if path.endswith(".py") and _is_agent_of(registry, value):
+                return f"{source}:{attribute}"
+    return ""
+
+
+def _is_agent_of(registry: Registry, value: object) -> bool:
+    """`Agent` imports this package, so it is recognized by its attributes."""
+    return hasattr(type(value), "serve") and getattr(value, "registry", None) is registry

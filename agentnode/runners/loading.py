@@ -36,23 +36,6 @@ def load_registry(reference: str) -> Registry:
     return registry
 
 
-def reference_to(registry: Registry) -> str:
-    """Return the reference with which another process loads the handlers that have `process=True`,
-    or "" if no module has their agent."""
-    homes = list(dict.fromkeys(one.function.__module__ for one in registry if one.process))
-    if not homes:
-        return ""
-    # Only the application's own entry point is sure to import several modules.
-    for name in [*homes, "__main__"] if len(homes) == 1 else ["__main__", *reversed(homes)]:
-        members = getattr(sys.modules.get(name), "__dict__", {})
-        spec, path = members.get("__spec__"), str(members.get("__file__"))
-        source = spec.name if spec is not None and spec.parent else path
-        for attribute, value in list(members.items()):
-            if path.endswith(".py") and _registry_of(value) is registry:
-                return f"{source}:{attribute}"
-    return ""
-
-
 def _load_module(name: str) -> ModuleType:
     here = str(Path.cwd())
     if here not in sys.path:
