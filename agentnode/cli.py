@@ -22,6 +22,7 @@ from typing import Annotated, Any, NoReturn
 import typer
 
 from agentnode.base import identity, logs
+from agentnode.base.exit_status import REASON_FILE_VARIABLE
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.tracing import start_export
 from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, DEFAULT_LEASE_TTL_MS, WorkerConfig
@@ -37,6 +38,7 @@ from agentnode.runners.loop import new_loop
 from agentnode.runners.process_pool import IsolatingRunner
 from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS, endpoints_of
+from coord.durations import parse_ms
 from coord.embedded.store import StoreError, store_for_command
 from coord.escapes import escape_text
 from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of
@@ -67,7 +69,20 @@ OwnQueues = Annotated[
         "tasks)",
     ),
 ]
-Slots = Annotated[int, typer.Option("--slots", help="Maximum concurrent tasks per process")]
+Slots = Annotated[
+    str,
+    typer.Option(
+        "--slots",
+        metavar="N|auto",
+        help="Maximum concurrent tasks per process; auto follows the measured load",
+    ),
+]
+ExitWhenIdle = Annotated[
+    str | None,
+    typer.Option(
+        "--exit-when-idle", metavar="DURATION", help="Exit after this long without a task: 5min"
+    ),
+]
 Debug = Annotated[
     bool,
     typer.Option(
@@ -169,7 +184,7 @@ _GC_THRESHOLD = 10_000
 class Process:
     """The options that `run` and `exec` share, and what follows from them."""
 
-    slots: Slots = 1
+    slots: Slots = "1"
     label: Label = None
     resource: Resource = None
     endpoints: Endpoints = ""
@@ -185,6 +200,7 @@ class Process:
     processes: Processes = 1
     parent_pid: Parent = 0
     metrics_listen: MetricsListen = ""
+    exit_when_idle: ExitWhenIdle = None
     origin: Origin = field(init=False)
     has_default_slots: bool = field(init=False)
 
@@ -239,6 +255,8 @@ def run(
             "--debug cannot be combined with --reload or --processes, whose workers have no"
             " terminal for a debugger: remove one of the options",
         )
+    if reload and process.exit_when_idle:
+        _stop(EXIT_USAGE, "--exit-when-idle cannot be combined with --reload: remove one of them")
     if reload and not process.parent_pid:
         folders = _source_folders(module)
         # Python knows outdated bytecode by the size of the source and the second of its change.
@@ -324,7 +342,7 @@ def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> W
     try:
         return WorkerConfig(
             queues=tuple(queue.strip() for queue in queues.split(",")),
-            slots=process.slots,
+            slots=_first_slots(process.slots),
             name=process.name or _default_name(),
             labels=_pairs("label", process.label or []),
             resources=_resources(process.resource or []),
@@ -335,6 +353,13 @@ def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> W
         )
     except ValueError as error:
         _stop(EXIT_USAGE, str(error))
+
+
+def _first_slots(text: str) -> int:
+    try:
+        return 1 if text == "auto" else int(text)
+    except ValueError:
+        _stop(EXIT_USAGE, f"slots: must be an integer or auto, not {text!r}")
 
 
 def _default_name() -> str:
@@ -371,6 +396,9 @@ def _prepare(process: Process) -> None:
         endpoints_of(process.endpoints)
     except ValueError as error:
         _stop(EXIT_USAGE, f"endpoints: {error}")
+    _first_slots(process.slots)
+    if (idle := process.exit_when_idle) is not None and parse_ms(idle) is None:
+        _stop(EXIT_USAGE, f"exit-when-idle: must be a duration such as 30s or 5min, not {idle!r}")
     if process.processes < 1:
         _stop(EXIT_USAGE, f"processes: must be 1 or more, not {process.processes}")
     if process.metrics_listen:
@@ -433,6 +461,9 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process, *, debug: boo
                     keeps_apart=True,
                     debug=debug,
                     suggests_slots=process.has_default_slots,
+                    auto_slots=process.slots == "auto",
+                    idle_ms=parse_ms(process.exit_when_idle or "") or 0,
+                    retirable=REASON_FILE_VARIABLE in os.environ,
                     on_start=on_start,
                     restart=_restart,
                 )
@@ -476,7 +507,8 @@ async def _supervise(name: str, process: Process, watched: Sequence[str] = ()) -
         commands.append([*common, *with_options(arguments, options)])
     release = partial(release_tasks, process.endpoints, process.origin)
     edits = changes(watched) if watched else None
-    return await Supervisor(commands, changes=edits, release=release).run()
+    may_finish = process.exit_when_idle is not None
+    return await Supervisor(commands, changes=edits, release=release, may_finish=may_finish).run()
 
 
 def without_token(arguments: Sequence[str]) -> tuple[list[str], str]:
@@ -502,6 +534,8 @@ def with_options(arguments: Sequence[str], options: Sequence[str]) -> list[str]:
 
 def _stop(code: int, message: str) -> NoReturn:
     typer.echo(f"agentnode: {escape_text(message)}", err=True)
+    if path := os.environ.get(REASON_FILE_VARIABLE):
+        Path(path).write_text(escape_text(message), encoding="utf-8")
     raise typer.Exit(code)
 
 

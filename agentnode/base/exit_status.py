@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import signal
 
+# Set by a program that manages a worker: the file in which the worker says why it has failed.
+REASON_FILE_VARIABLE = "AGENTNODE_REASON_FILE"
+
 
 def how_it_ended(code: int) -> str:
     """Return what an exit code says, as `Process.returncode` has it: negative for a signal."""

@@ -22,6 +22,7 @@ from agentnode.hosting.predecessors import session_labels, take_over
 from agentnode.hosting.quiet import logging_quietly
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runner import HostedRunner
+from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.worker import Worker
 from coord.client import Client, CoordError, NotFoundError
@@ -83,7 +84,7 @@ async def working(
 
 async def _run(client: Client, worker: Worker, cluster: Cluster) -> None:
     identity.helper_target.set(cluster.target)
-    with PauseGuard(client, worker):
+    with PauseGuard(client, worker), LoadMonitor(client, worker):
         await (
             worker.run() if cluster.lost is None else unless_failed(worker.run(), cluster.lost())
         )

@@ -15,9 +15,11 @@ from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.process.backlog import suggest_more_slots
+from agentnode.process.idle import stop_when_idle
 from agentnode.runners.in_process import Runner
 from agentnode.runners.loop import guarded
 from agentnode.worker.lease_keeper_client import KeeperProcess
+from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.worker import Worker
 from coord.client import Client
@@ -39,6 +41,9 @@ async def serve(
     keeps_apart: bool = False,
     debug: bool = False,
     suggests_slots: bool = False,
+    auto_slots: bool = False,
+    idle_ms: int = 0,
+    retirable: bool = False,
     on_start: Callable[[Worker], object] = lambda worker: None,
     restart: Callable[[], object] = lambda: os._exit(EXIT_RESTART),
 ) -> None:
@@ -50,8 +55,9 @@ async def serve(
     of this one. With `parent_pid`, the worker also drains when that process is no longer its
     parent. If handlers ignore their cancellation, the function ends the process: nothing else can
     stop them, and their tasks have been given back. `on_start` receives the worker before it
-    runs. With `debug`, it keeps its tasks however long it is paused. It raises
-    what `Worker.run` raises."""
+    runs. With `debug`, it keeps its tasks however long it is paused. With `idle_ms`, it stops
+    after that long without a task. If it is `retirable`, SIGUSR1 drains it without a time limit.
+    It raises what `Worker.run` raises."""
     # A lease ends with its session at the latest, so the session must not be the shorter one.
     session_ttl_ms = max(config.lease_ttl_ms, _SESSION_TTL_MS)
     async with Client(
@@ -61,7 +67,7 @@ async def serve(
         kind="worker",
         labels=dict(config.labels),
         queues=config.queues,
-        slots=config.slots,
+        slots=0 if auto_slots else config.slots,  # load reports carry automatic slots
     ) as client:
         await _connect(client, config)
         os.environ[VARIABLE] = ",".join(client.endpoints)  # handlers submit tasks there, too
@@ -76,9 +82,14 @@ async def serve(
         watchers = [asyncio.create_task(_stop_without_parent(worker, parent_pid))]
         if suggests_slots:
             watchers.append(asyncio.create_task(suggest_more_slots(client, worker, config.queues)))
+        if idle_ms:
+            watchers.append(asyncio.create_task(stop_when_idle(worker, idle_ms)))
+        if retirable:
+            asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, worker._retire)
+        monitor = LoadMonitor(client, worker, auto_slots=auto_slots)
         pauses = PauseGuard(client, worker, patient=True) if debug else contextlib.nullcontext()
         try:
-            with _signals(worker), guarded(), pauses:
+            with _signals(worker), guarded(), pauses, monitor:
                 await worker.run()
         finally:
             for watcher in watchers:

@@ -40,7 +40,8 @@ class WorkerMetrics:
         self._scrape: WSGIApplication = make_wsgi_app(registry)
         self._worker: Worker | None = None
         self._types: set[tuple[str, str]] = set()
-        self._gauge("slots", "The slots of this process.").set(slots)
+        self._slots = self._gauge("slots", "The slots of this process.")
+        self._slots.set(slots)
         self._busy = self._gauge("busy_slots", "Slots that tasks occupy.")
         self._stuck = self._gauge("stuck_slots", "Slots whose handlers ignore their cancellation.")
         self._connected = self._gauge("connected", "1 while the worker is connected to a node.")
@@ -75,6 +76,7 @@ class WorkerMetrics:
     def observe(self, worker: Worker) -> None:
         """Report this worker's slots and attempts."""
         self._worker = worker
+        self._slots.set_function(lambda: worker._slots)
         self._busy.set_function(lambda: worker.running)
         self._stuck.set_function(lambda: worker.stuck)
         self._connected.set_function(lambda: worker.is_connected)

@@ -28,7 +28,8 @@ _LAST_RELEASES_S = 2.0
 class Supervisor:
     """A supervisor that keeps one process running for each command line. `run` returns the exit
     code. `changes` yields the names of changed sources. `release` receives the ID of a process
-    that has ended, and the file with its process groups."""
+    that has ended, and the file with its process groups. With `may_finish`, a process that exits
+    with 0 is not restarted."""
 
     def __init__(
         self,
@@ -36,11 +37,13 @@ class Supervisor:
         *,
         changes: AsyncGenerator[str] | None = None,
         release: Callable[[int, int], Awaitable[None]] | None = None,
+        may_finish: bool = False,
         backoff_first_ms: int = 500,
         backoff_max_ms: int = 30_000,
         healthy_after_ms: int = 60_000,
     ) -> None:
         self._commands = commands
+        self._may_finish = may_finish
         self._backoff_first_s = backoff_first_ms / 1000
         self._backoff_max_s = backoff_max_ms / 1000
         self._healthy_after_s = healthy_after_ms / 1000
@@ -88,7 +91,7 @@ class Supervisor:
         while not self._stopping.is_set():
             started, changed = loop.time(), self._changed
             code = await self._run_once(index, command, changed)
-            if self._stopping.is_set():
+            if self._stopping.is_set() or (self._may_finish and code == EXIT_OK):
                 return
             if changed.is_set():
                 continue

@@ -109,6 +109,8 @@ class Worker:
         self._runner = runner
         self.on_attempt: AttemptObserver | None = None
         self._config = config
+        self._slots = config.slots
+        self._settled_at_s = float("-inf")  # when it last ran out of tasks
         self._work = client.tasks.work(
             config.queues,
             slots=config.slots,
@@ -380,8 +382,13 @@ class Worker:
 
     def _stuck_changed(self) -> None:
         self._client.report_stuck(list(self._stuck.values()))
+        self._resized(self._slots)
+
+    def _resized(self, slots: int) -> None:
+        """Note the number of slots, and schedule a restart while all of them are stuck."""
+        self._slots = slots
         after_ms = self._config.restart_stuck_after_ms
-        if len(self._stuck) < self._config.slots or not after_ms:
+        if len(self._stuck) < slots or not after_ms:
             if self._restart_timer is not None:
                 self._restart_timer.cancel()
                 self._restart_timer = None
@@ -429,6 +436,7 @@ class Worker:
             self._heartbeats.remove(held)
             self._unsettled.pop(held.key, None)
             if not self._unsettled:
+                self._settled_at_s = loop.time()
                 self._all_settled.set()
 
     async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:

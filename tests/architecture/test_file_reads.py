@@ -12,7 +12,9 @@ from tests.architecture.test_import_arrows import module_name, modules_in
 # Modules, or whole packages, that read something other than a user's file.
 EXEMPT = {
     "agentnode.base.identity": "a pipe from the parent process",
+    "agentnode.hosting.predecessors": "/proc",
     "agentnode.replay.marks": "hashes a module that Python has loaded",
+    "agentnode.worker.load.meter": "/proc and /sys",
     "agentnode.worker.orphans": "/proc",
     "chaos.about": "/proc",
     "chaos.histories.lateness": "/proc",

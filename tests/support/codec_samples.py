@@ -943,7 +943,17 @@ LATER_FIELDS: list[tuple[K, Message, Command]] = [
     (
         K.KEEP_ALIVE,
         session_pb2.KeepAliveRequest(
-            session_id=5, report=session_pb2.SlotReport(stuck_task_ids=["t1", "t2"])
+            session_id=5,
+            report=session_pb2.SlotReport(stuck_task_ids=["t1", "t2"]),
+            load=session_pb2.WorkerLoad(
+                cpu_millicores=1,
+                cpu_capacity_millicores=2,
+                memory_bytes=3,
+                memory_capacity_bytes=4,
+                loop_lag_ms=5,
+                slots=6,
+                limited_by="cpu",
+            ),
         ),
         KeepAlive(5, ("t1", "t2")),
     ),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
@@ -12,9 +13,9 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.session import as_session_id
 from coord.cli.tasks.views import blocker_json, blocker_lines
-from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo
+from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
 from coord.client.transport.errors import UnimplementedError
-from coord.terminal.text import duration
+from coord.terminal.text import counted, duration
 
 MAX_SHOWN = 5
 OF_SESSION = ("locks_held", "ttl_ms", "remaining_ms", "opened_unix_ms")
@@ -120,9 +121,13 @@ async def explain(cli: Remote, worker: Worker) -> None:
             for one in found.queues
         ]
         facts = {"id": str(session_id), "summary": found.summary, "queues": queues}
-        cli.out.json({**facts, "task_ids": list(found.task_ids)})
+        cli.out.json(
+            {**facts, "task_ids": list(found.task_ids), "load": found.load and asdict(found.load)}
+        )
         return
     cli.out.line(found.summary)
+    if found.load:
+        cli.out.line(load_text(found.load))
     if found.task_ids:
         cli.out.line(f"It holds {', '.join(found.task_ids)}.")
     cli.out.table(
@@ -152,6 +157,7 @@ def worker_json(session: SessionInfo | None, worker: WorkerInfo) -> dict[str, An
         "busy": worker.busy,
         "stuck": list(worker.stuck),
         "draining": worker.draining,
+        "load": worker.load and asdict(worker.load),
         "tasks_held": worker.busy,
         **{name: getattr(session, name, None) for name in OF_SESSION},
     }
@@ -171,6 +177,18 @@ def worker_row(session: SessionInfo | None, worker: WorkerInfo) -> tuple[object,
         stuck_slots(worker.stuck),
         "" if session is None else duration(session.remaining_ms),
     )
+
+
+def load_text(load: WorkerLoad) -> str:
+    """Return a worker's load as a sentence."""
+    cores = f" of {load.cpu_capacity_millicores / 1000:.2f}" if load.cpu_capacity_millicores else ""
+    parts = [f"CPU {load.cpu_millicores / 1000:.2f}{cores} cores"]
+    if load.memory_capacity_bytes:
+        parts.append(f"memory {load.memory_bytes >> 20} of {load.memory_capacity_bytes >> 20} MiB")
+    parts.append(f"event-loop lag {load.loop_lag_ms} ms")
+    if load.slots:
+        parts.append(counted(load.slots, "automatic slot"))
+    return f"Load: {', '.join(parts)}."
 
 
 def resources_text(resources: Mapping[str, ResourceInfo]) -> str:

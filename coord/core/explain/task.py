@@ -43,7 +43,8 @@ class Explanation(NamedTuple):
     ATTEMPTS_USED, LOST_LEASES, PERMANENT_ERROR, NOT_STARTED or TOTAL_TIMEOUT. A suspended task has
     WAITING (for a signal), SLEEPING or WORKFLOW_PAUSED. A waiting task that a
     worker has given back with a reason has GIVEN_BACK; where handlers that do not end keep slots of
-    its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
+    its workers, it has STUCK_SLOTS, and where their load limits them, WORKERS_AT_CAPACITY.
+    A child that needs a concurrency key or limit held by its
     parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
     nowhere has UNCOUNTED_CHARGE. A task that a worker has rejected has PARKED, and one
     that is pinned to a version without workers has VERSION. While a restored cluster is on

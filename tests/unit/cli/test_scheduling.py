@@ -275,6 +275,7 @@ def test_a_worker_is_explained(cli: Cli) -> None:
     cli.client.replies["workers.explain"] = WorkerExplanation("It waits for a limit.", (queue,))
     assert cli("worker", "explain", "7", "-o", "json").json == {
         "task_ids": [],
+        "load": None,
         "id": "7",
         "summary": "It waits for a limit.",
         "queues": [

@@ -40,6 +40,7 @@ WITHOUT_HEADER = {
     CommandKind.SET_NAMESPACE_QUOTA,
 }
 NOT_IN_COMMANDS = {
+    (CommandKind.KEEP_ALIVE, "load"),  # stays in the leader's memory
     (CommandKind.CLAIM_TASKS, "wait_ms"),
     (CommandKind.CLAIM_TASKS, "journal_format"),
     (CommandKind.FETCH_MESSAGES, "accept_pointers"),

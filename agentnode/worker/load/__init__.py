@@ -1,0 +1,1 @@
+"""Measuring a worker's load, and choosing its slots from that."""
