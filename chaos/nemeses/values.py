@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import ClassVar
 
 from chaos.nemeses.base import Nemesis, pick
-from chaos.nemeses.snapshots import Snapshots
+from chaos.nemeses.snapshots import CALL_MS, Snapshots
 from coord.client import CoordError
 from coord.localcluster.launch import Setting
 
+GARBAGE = "chaos-garbage"
 LEADS_WITHIN_S = 5.0
 DIES_WITHIN_S = 5.0
 # Each hits every other row, and leaves the checksums as they were.
@@ -103,6 +104,15 @@ class ValueCrash(Snapshots):
         else:
             await self._arm("delete" if self.variant == "gc" else "write")
         return f"{self._victim} will die during a {self.variant} of values"
+
+    async def last(self, seconds: float) -> None:
+        if self.variant == "gc":
+            # The run history keeps the values of finished tasks, so workloads leave no garbage.
+            async with self._client() as client:
+                with contextlib.suppress(CoordError):  # there is no leader
+                    await client.blobs.put(GARBAGE, self.rng.randbytes(4_096), timeout_ms=CALL_MS)
+                    await client.blobs.delete(GARBAGE, timeout_ms=CALL_MS)
+        await super().last(seconds)
 
     async def end(self) -> None:
         if not self._victim:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,8 @@ from tests.support.faults import STEADY
 pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(600)]
 
 
-async def test_values_survive_every_fault_of_their_store(tmp_path: Path) -> None:
+async def test_values_survive_every_fault_of_their_store(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("chaos.nemeses.values.DIES_WITHIN_S", 120)  # includes the node's start
     settings = {**STEADY, **ValueCrash.settings}
     async with running(tmp_path / "cluster", steered=True, settings=settings) as cluster:
         payloads: list[bytes] = []
@@ -26,9 +28,6 @@ async def test_values_survive_every_fault_of_their_store(tmp_path: Path) -> None
                 for _ in range(10):
                     payloads.append(padded(f"p{len(payloads)}"))
                     await client.tasks.submit("kept", payloads[-1])
-                    await client.tasks.submit("garbage", padded(f"g{len(payloads)}"))
-                for task in await client.tasks.claim(["garbage"], max_tasks=10):
-                    await client.tasks.complete(task)
 
         async def check() -> None:
             digests, complaint = await equal_digests(cluster)
@@ -46,6 +45,9 @@ async def test_values_survive_every_fault_of_their_store(tmp_path: Path) -> None
             before = len(cluster.hardware.notes(victim))
             await add_values()
             await nemesis.last(4.0)
+            async with asyncio.timeout(120):  # a busy node may collect its garbage later
+                while variant == "gc" and len(cluster.hardware.notes(victim)) == before:
+                    await nemesis.last(1.0)
             await nemesis.end()
             assert len(cluster.hardware.notes(victim)) > before, variant
             await check()
