@@ -27,6 +27,16 @@ async def test_a_task_token_creates_nothing_that_runs_later() -> None:
         await ask(task, "Schedules/Trigger", name="s")
 
 
+async def test_a_nonce_reopens_only_the_callers_own_session():
+    async with victim() as (node, known):
+        token, _ = await node.admin.create_token(task_id=known.task, fencing_token=known.token)
+        sessions = [
+            (await ask(caller, "Sessions/Open", ttl_ms=9_000, nonce=b"same")).session_id
+            for caller in [node.admin, Person(node.channel, token)] * 2
+        ]
+        assert sessions[0] == sessions[2] != sessions[1] == sessions[3]
+
+
 async def test_a_limit_that_is_declared_later_needs_the_authors_right() -> None:
     async with secured_node() as node:
         await node.put_role("own", ("use", "limit", b"own", b"own\0"))

@@ -29,7 +29,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/core/sessions/commands.py",
         "user, opened_with, command.nonce)",
         "user, 0, command.nonce)",
-        _SCENARIOS,
+        "tests/security/test_authors.py::test_a_nonce_reopens_only_the_callers_own_session",
     ),
     mutant(
         "worker-adds-what-an-approval-guards",
