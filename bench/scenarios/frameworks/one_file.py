@@ -48,10 +48,15 @@ def _start(product: str, folder: Path, run_id: str) -> dict[str, float]:
         if result != b"8\n":
             raise BenchError(f"the script for {product} printed {result!r} instead of 8")
         family = [parent := psutil.Process(script.pid), *parent.children(recursive=True)]
+        memory = [one.memory_info() for one in family]
+        rss = sum(one.rss for one in memory)
+        # Each process's RSS includes the interpreter and its libraries, which are in memory once.
+        mapped = [getattr(one, "shared", 0) for one in memory]
         return {
             "result_s": took_s,
             "cpu_s": sum(sum(one.cpu_times()[:2]) for one in family),
-            "memory_mb": sum(one.memory_info().rss for one in family) / 1e6,
+            "memory_mb": (rss - sum(mapped) + max(mapped)) / 1e6,
+            "rss_sum_mb": rss / 1e6,
             "processes": len(family),
         }
 
@@ -61,7 +66,7 @@ SCENARIO = Scenario(
     "Time from the start of a script to its first result",
     "result_s",
     "s",
-    ("dbos_s", "of_dbos", "cpu_s", "memory_mb", "dbos_mb", "processes"),
+    ("dbos_s", "of_dbos", "cpu_s", "memory_mb", "rss_sum_mb", "dbos_mb", "processes"),
     (Point(NAME, _measure, frozenset(), own=True, only=frozenset({"coord"})),),
     higher_is_better=False,
 )
