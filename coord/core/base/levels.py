@@ -75,7 +75,11 @@ new level. The level never goes down.
               leases, agents and definitions record their user; full tables have reserves;
               only the cluster sets a request's header; a schedule needs the right to cancel;
               named blobs need a role in their namespace; task tokens create no schedules or agents;
-              erasures by label and namespace, and the wiping of files; etcd logins are renewed
+              erasures by label and namespace, and the wiping of files; etcd logins are renewed;
+              the task count has a reserve; tasks and workflows carry baggage;
+              a heartbeat can report a pause, which postpones the attempt's timeouts;
+              the tasks of a dead process on an embedded store return without a delay, and those of
+              `agent.run` without a lost lease
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
