@@ -639,6 +639,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.NodeSpec.join": "How many of the `after` dependencies must be satisfied; 0 = all.",
     "coord.v1.NodeSpec.when": "The node is skipped if this is false.",
     "coord.v1.NodeStatusResponse.epoch": "Distinguishes clusters of the same name: each restore draws a new one. Empty if the cluster was never restored, or the node has not joined it yet.",
+    "coord.v1.NodeStatusResponse.member_addresses": "The client addresses of all members; empty if the node runs an older version.",
     "coord.v1.NodeStatusResponse.on_hold": "As in StatusResponse.",
     "coord.v1.NodeStatusResponse.quota_bytes": "The quota that this node would enforce as the leader.",
     "coord.v1.NodeStatusResponse.wall_unix_ms": "The node's time of day.",

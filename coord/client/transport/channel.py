@@ -8,6 +8,7 @@ a private subchannel pool makes a new channel really new.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeVar
 
@@ -15,6 +16,7 @@ import grpc
 import grpc.aio
 from google.protobuf.message import Message
 
+from coord import clock
 from coord.channels import aio_channel
 from coord.client.transport.access import Access
 from coord.client.transport.errors import (
@@ -80,6 +82,8 @@ class Connection:
     ) -> None:
         self.address = address
         self.failures = 0
+        self.heard_at_s = -math.inf  # the last response of any kind
+        self.served_at_s = -math.inf  # the last response to anything but a probe
         self.patience = Patience()
         self._options = options
         self._access = access or Access()
@@ -174,8 +178,12 @@ class Connection:
         finally:
             sent = None  # errors keep this frame: see `from_rpc_error`
 
-    def answered(self) -> None:
+    def answered(self, *, probe: bool = False) -> None:
+        """Record a response from the node."""
         self.failures = 0
+        self.heard_at_s = clock.now_s()
+        if not probe:
+            self.served_at_s = self.heard_at_s
 
     def failed(self) -> None:
         """Count an attempt without an answer. After a few of them the channel is replaced."""

@@ -2,9 +2,12 @@
 because every node forwards.
 
 The client asks all known nodes for their own view (NodeStatus) at first use, when a call fails, and
-when a reply comes from another node than the one that was called. It learns from Status of members
-that were not configured. It prefers only nodes that it has reached itself. It never uses a learned
-node that turns out to belong to another cluster, because somebody's list of members was wrong.
+when a reply comes from another node than the one that was called. The responses also name members
+that were not configured. The client prefers only nodes that it has reached itself, and never uses a
+learned node that turns out to belong to another cluster.
+
+Each node has at most one probe in flight. The search does not wait long for it, but still uses a
+late response, so a slower node gets fewer probes.
 """
 
 from __future__ import annotations
@@ -20,19 +23,24 @@ from google.protobuf.message import Message
 from coord import clock
 from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
-from coord.client.transport.errors import CoordError, UnauthenticatedError
+from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
 from coord.client.transport.liveness import NODE_STATUS, Liveness
 from coord.durations import backoff
 from coord.pb import cluster_pb2 as pb
 
 STATUS = ClientMethod("/coord.v1.Cluster/Status", pb.StatusRequest, pb.StatusResponse, alone=True)
+# gRPC's server accepts at most one new call per turn of its event loop, so a busy node responds far
+# sooner on an open stream.
+_STREAMED_STATUS = ClientMethod(NODE_STATUS.path, NODE_STATUS.request, NODE_STATUS.response)
 
-PROBE_TIMEOUT_S = 1.0
+PROBE_WAIT_S = 1.0
+PROBE_TIMEOUT_S = 15.0
 REFRESH_PAUSE_S = 0.2
 REFRESH_PAUSE_MAX_S = 2.0
 MAX_ROUNDS = 30
 SUSPECT_MIN_S = 0.1
 SUSPECT_MAX_S = 1.0
+_LATELY_S = 10.0
 
 
 class Discovery:
@@ -51,7 +59,9 @@ class Discovery:
         self._looked = asyncio.Event()  # once; calls wait for it
         self._members_known = False
         self._refresh_again = False
-        self.liveness = Liveness(self.failed)
+        self._probes: dict[str, asyncio.Task[bool]] = {}  # the latest, by address
+        self._statuses: dict[str, pb.NodeStatusResponse] = {}  # if the last probe succeeded
+        self.liveness = Liveness(self._probing, self.failed)
         for endpoint in endpoints:
             self.learn(endpoint)
         if not self._connections:
@@ -66,6 +76,16 @@ class Discovery:
     def leader_address(self) -> str | None:
         """The address of the leader, as far as this client knows."""
         return self._leader
+
+    @property
+    def leader_responds(self) -> bool:
+        """True if a leader has responded lately. Calls that time out then mean that the cluster is
+        busy, not unreachable."""
+        since_s = clock.now_s() - _LATELY_S
+        return any(
+            status.member.role == "leader" and self._connections[address].heard_at_s > since_s
+            for address, status in self._statuses.items()
+        )
 
     def learn(self, address: str) -> None:
         address = address.strip()
@@ -84,7 +104,7 @@ class Discovery:
         self.refresh_soon()
         with contextlib.suppress(TimeoutError):
             # In Python 3.11, `wait_for` can swallow the caller's cancellation.
-            async with asyncio.timeout(min(timeout_s, PROBE_TIMEOUT_S)):
+            async with asyncio.timeout(min(timeout_s, PROBE_WAIT_S)):
                 await self._looked.wait()
         self._looked.set()
 
@@ -163,6 +183,9 @@ class Discovery:
             self._refresh.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await self._refresh
+        for probe in self._probes.values():
+            probe.cancel()
+        await asyncio.gather(*self._probes.values(), return_exceptions=True)
         await asyncio.gather(*(c.close() for c in self._connections.values()))
 
     async def _look_around(self) -> None:
@@ -177,61 +200,77 @@ class Discovery:
             await asyncio.sleep(random.uniform(pause_s / 2, pause_s))
 
     async def _probe_all(self) -> None:
-        probes = {asyncio.ensure_future(self._probe(a)) for a in self.addresses}
-        leader_named = False
-        try:
-            while probes and self._leader is None:
-                done, probes = await asyncio.wait(probes, return_when=asyncio.FIRST_COMPLETED)
-                leader_named = leader_named or any(probe.result() for probe in done)
-            if self._leader is not None:
-                self._looked.set()
-            if not self._members_known or (leader_named and self._leader is None):
-                await self._learn_members()
-            if probes:
-                await asyncio.wait(probes)
+        probes = {self._probing(address) for address in self.addresses}
+        until_s = clock.now_s() + PROBE_WAIT_S
+        while probes and self._leader is None:
+            done, probes = await asyncio.wait(
+                probes, timeout=until_s - clock.now_s(), return_when=asyncio.FIRST_COMPLETED
+            )
+            if not done:
+                break
+        if self._leader is not None:
             self._looked.set()
-        finally:
-            for probe in probes:
-                probe.cancel()
-            await asyncio.gather(*probes, return_exceptions=True)
+        leader_named = any(status.leader for status in self._statuses.values())
+        if not self._members_known or (leader_named and self._leader is None):
+            await self._learn_members()
+        if probes:
+            await asyncio.wait(probes, timeout=until_s - clock.now_s())
+        self._looked.set()
+
+    def _probing(self, address: str) -> asyncio.Task[bool]:
+        """Return the probe of this node that is in flight, starting one if there is none."""
+        probe = self._probes.get(address)
+        if probe is None or probe.done():
+            probe = self._probes[address] = asyncio.create_task(self._probe(address))
+        return probe
 
     async def _probe(self, address: str) -> bool:
-        """Ask one node. Return True when it answered and named a leader."""
+        """Ask one node for its status. Return whether that timed out."""
         connection = self._connections[address]
+        # Only a unary call learns why a connection cannot be made.
+        method = _STREAMED_STATUS if address in self._statuses else NODE_STATUS
         try:
-            reply = await connection.call(NODE_STATUS, pb.NodeStatusRequest(), PROBE_TIMEOUT_S)
+            reply = await connection.call(method, pb.NodeStatusRequest(), PROBE_TIMEOUT_S)
         except CoordError as error:
+            self._statuses.pop(address, None)
             if self._leader == address:
                 self._leader = None
             if isinstance(error, UnauthenticatedError):
                 self._suspect_until[address] = clock.now_s() + SUSPECT_MAX_S
-            return False
-        connection.answered()
-        if self._clusters.get(address, reply.cluster_id) != reply.cluster_id:
+            return isinstance(error, DeadlineError)
+        connection.answered(probe=True)
+        self._take_status(address, reply)
+        return False
+
+    def _take_status(self, address: str, status: pb.NodeStatusResponse) -> None:
+        if self._clusters.get(address, status.cluster_id) != status.cluster_id:
             self._suspect_until[address] = math.inf
-            return False
+            return
         self._suspect_until.pop(address, None)
-        self._node_ids[address] = reply.member.id
-        if reply.member.role == "leader" and reply.member.term >= self._leader_term:
-            self._leader, self._leader_term = address, reply.member.term
+        self._statuses[address] = status
+        self._node_ids[address] = status.member.id
+        if status.member.role == "leader" and status.member.term >= self._leader_term:
+            self._leader, self._leader_term = address, status.member.term
         elif self._leader == address:
             self._leader = None
-        return bool(reply.leader)
 
     async def _learn_members(self) -> None:
-        answered = [a for a in self.addresses if a in self._node_ids]
-        for address in answered[:2]:
+        newest_first = sorted(self._statuses.items(), key=lambda one: -one[1].member.applied_index)
+        for address, status in newest_first[:2]:
             try:
-                reply = await self._connections[address].call(
-                    STATUS, pb.StatusRequest(), PROBE_TIMEOUT_S
-                )
+                members = status.member_addresses or await self._members_of_old_node(address)
             except CoordError:
                 continue
-            before = set(self.addresses)
-            for member in reply.members:
-                if member.address not in self._connections:
-                    self.learn(member.address)
-                    self._clusters[member.address] = reply.cluster_id
+            new = [member for member in members if member and member not in self._connections]
+            for member in new:
+                self.learn(member)
+                self._clusters[member] = status.cluster_id
             self._members_known = True
-            await asyncio.gather(*(self._probe(a) for a in self.addresses if a not in before))
+            if new:
+                await asyncio.wait([self._probing(one) for one in new], timeout=PROBE_WAIT_S)
             return
+
+    async def _members_of_old_node(self, address: str) -> list[str]:
+        """Status is expensive, because the node calls every other member."""
+        reply = await self._connections[address].call(STATUS, pb.StatusRequest(), PROBE_WAIT_S)
+        return [member.address for member in reply.members]

@@ -1,11 +1,11 @@
 """The detection of mute nodes: a node is paused, hangs, or is behind a link that swallows
 everything.
 
-The connection to such a node stays up, so only silence shows it. When a call that should be
-answered at once is not, the client asks the node for its status on the same connection. If it does
-not answer that either, the client gives up the connection with all its calls. They go elsewhere
-under their old sequences. Calls that wait on purpose are not watched, but they are freed with the
-others. A stream that may be silent for any time has its node asked now and then.
+The connection to such a node stays up, so only silence shows it. When a call is overdue and nothing
+else arrives on its connection, the client probes the node. If the silence continues, the client
+closes the connection, and its calls go elsewhere under their old sequences. Calls that wait on
+purpose are not watched, but they move with the others. The node of a stream that may be silent
+indefinitely is probed periodically.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from itertools import count
 from coord import clock
 from coord.client.transport.alarm import Deadlines
 from coord.client.transport.channel import ClientMethod, Connection
-from coord.client.transport.errors import CoordError, DeadlineError
 from coord.pb import cluster_pb2 as pb
 
 NODE_STATUS = ClientMethod(
@@ -28,12 +27,22 @@ NODE_STATUS = ClientMethod(
 DOUBT_AFTER_S = 0.5
 ANSWER_WITHIN_S = 1.0
 ASK_AGAIN_AFTER_S = 1.0
+# A response needs several turns of the event loop. Waiting in this many parts keeps a client whose
+# own loop is late from blaming the node.
+_WAIT_PARTS = 10
+_MIN_PAUSE_S = 0.01
 
 
 class Liveness:
-    """The watch over calls. `on_mute` is told of a node before its connection is given up."""
+    """The watch over calls. `probe` asks a node for its status, and its result is whether that
+    timed out. `on_mute` is called before a connection is closed."""
 
-    def __init__(self, on_mute: Callable[[Connection], None]) -> None:
+    def __init__(
+        self,
+        probe: Callable[[str], asyncio.Task[bool]],
+        on_mute: Callable[[Connection], None],
+    ) -> None:
+        self._probe = probe
         self._on_mute = on_mute
         self._open: Counter[str] = Counter()  # watched calls under way, by address
         self._checks: dict[str, asyncio.Task[None]] = {}
@@ -73,21 +82,30 @@ class Liveness:
             self._doubt(connection)
 
     async def _check(self, connection: Connection) -> None:
-        while await self._answers(connection):
-            await asyncio.sleep(ASK_AGAIN_AFTER_S)
+        while True:
+            pause_s = connection.heard_at_s + DOUBT_AFTER_S - clock.now_s()
+            if pause_s < _MIN_PAUSE_S:
+                if not await self._answers(connection):
+                    return
+                pause_s = ASK_AGAIN_AFTER_S
+            await asyncio.sleep(pause_s)
             if not self._open[connection.address]:
                 return
 
     async def _answers(self, connection: Connection) -> bool:
-        """Ask a node for its status. If it is mute, give up the connection."""
-        within_s = ANSWER_WITHIN_S * connection.patience.factor
-        try:
-            await connection.call(NODE_STATUS, pb.NodeStatusRequest(), within_s)
-        except DeadlineError:
-            connection.patience.raise_it()
-            self._on_mute(connection)
-            await connection.close()
-            return False
-        except CoordError:
-            return False  # the node is gone or refuses: its calls learn that by themselves
-        return True
+        """Probe a node, and return whether anything arrives. If it is mute, close the
+        connection."""
+        heard_at_s, probe = connection.heard_at_s, self._probe(connection.address)
+        part_s = ANSWER_WITHIN_S * connection.patience.factor / _WAIT_PARTS
+        for _ in range(_WAIT_PARTS):
+            await asyncio.wait({probe}, timeout=part_s)
+            if connection.heard_at_s > heard_at_s:
+                return True
+            if probe.done():
+                if not probe.result():
+                    return False  # the node is gone or refuses: its calls learn that by themselves
+                break
+        connection.patience.raise_it()
+        self._on_mute(connection)
+        await connection.close()
+        return False

@@ -178,18 +178,23 @@ class Caller:
     ) -> Rep:
         deadline = attempts.deadline
         wait_ends_s = clock.now_s() + wait_ms / 1_000
+        attempt_s = self._attempt_s(deadline, wait_ms)
         await self.discovery.ready(deadline.remaining_s)
         while True:
             attempts.check_time()
             connection = self.discovery.pick()
-            limit_s = min(deadline.remaining_s, self._attempt_s(deadline, wait_ms))
+            limit_s = min(deadline.remaining_s, attempt_s)
+            served_at_s, failures = connection.served_at_s, connection.failures
             watch = None if wait_ms else self.discovery.liveness.begin(connection)
             attempts.under_way = True
             try:
                 reply = await connection.call(method, request, limit_s, metadata)
             except CoordError as error:
                 attempts.under_way = False
-                self.note(connection, error)
+                if not _is_only_slow(connection, error, served_at_s):
+                    self.note(connection, error, counted=connection.failures > failures)
+                elif not wait_ms:
+                    attempt_s *= 2  # a repeat costs the node as much as the original
                 attempts.failed(error, another_node=self.discovery.has_unsuspected())
             else:
                 self.discovery.answered(connection, reply)
@@ -236,29 +241,40 @@ class Caller:
                 continue
             passed_over.add(connection.address)
             limit_s = min(deadline.remaining_s, self._attempt_timeout_s)
-            watch = self.discovery.liveness.begin(connection)
+            watch, failures = self.discovery.liveness.begin(connection), connection.failures
             try:
                 asked = stale.metadata()
-                return await connection.call(method, request, limit_s, asked, stale.note)
+                reply = await connection.call(method, request, limit_s, asked, stale.note)
             except TooStaleError as error:
                 refusal = error
             except CoordError as error:
-                self.note(connection, error)
+                self.note(connection, error, counted=connection.failures > failures)
                 attempts.failed(error)
+            else:
+                connection.answered()
+                return reply
             finally:
                 self.discovery.liveness.end(connection, watch)
 
-    def note(self, connection: Connection, error: CoordError) -> None:
-        """Remember what the end of an attempt says of its node."""
+    def note(self, connection: Connection, error: CoordError, *, counted: bool = False) -> None:
+        """Remember what the end of an attempt says of its node. Concurrent attempts fail together,
+        so `counted` means that another one has already counted against the connection."""
         if isinstance(error, NoLeaderError):
             self.discovery.learn(error.metadata.get("leader_address", ""))
             self.discovery.failed(connection, reachable=True)
         elif is_no_trust(error):
             self.discovery.failed(connection, reachable=True)
         elif isinstance(error, UnavailableError | DeadlineError | OutcomeUnknownError):
-            self.discovery.failed(connection, reachable=bool(error.metadata))
+            self.discovery.failed(connection, reachable=counted or bool(error.metadata))
         else:
             self.discovery.answered(connection)
+
+
+def _is_only_slow(connection: Connection, error: CoordError, served_at_s: float) -> bool:
+    """Return whether an attempt timed out on a node that is still serving other calls. Another node
+    would only forward the call. `served_at_s` is from the start of the attempt."""
+    timed_out = isinstance(error, DeadlineError) or error.reason == "DEADLINE"
+    return timed_out and connection.served_at_s > max(served_at_s, clock.now_s() - ANSWER_WITHIN_S)
 
 
 def _waiting_until(request: Req, end_s: float) -> Req:
@@ -288,7 +304,7 @@ class _Attempts:
         self._unknown: CoordError | None = None
         self._last: CoordError | None = None
         self._before_last: CoordError | None = None
-        self._no_leader: CoordError | None = None  # what a node that answered said of the call
+        self._refusal: CoordError | None = None  # what a node that answered said of the call
         self._count = 0
 
     def check_time(self) -> None:
@@ -322,8 +338,8 @@ class _Attempts:
         self._count += 1
         self._before_last, self._last = self._last, error
         error.read_only = self.reads
-        if isinstance(error, NoLeaderError):
-            self._no_leader = error
+        if isinstance(error, NoLeaderError | BusyError):
+            self._refusal = error
         if self._on_failure is not None:
             self._on_failure(error)
         if self.reads:
@@ -372,8 +388,8 @@ class _Attempts:
                 f"the request could not be sent {within}", "DEADLINE_TOO_SHORT", None, True
             )
         # A node that answers knows more than nodes that do not.
-        if isinstance(self._last, UnavailableError) and self._no_leader is not None:
-            return given_up(self._no_leader, self.deadline)
+        if isinstance(self._last, UnavailableError) and self._refusal is not None:
+            return given_up(self._refusal, self.deadline)
         return given_up(self._last, self.deadline)
 
 

@@ -171,6 +171,7 @@ class ClusterService:
             restored_revision=restored_revision,
             restored_state_unix_ms=restored_wall_ms,
             epoch=status.epoch,
+            member_addresses=[one.client_address for one in status.members],
         )
 
     async def node_digest(self, call: Call) -> bytes:
