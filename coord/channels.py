@@ -5,11 +5,17 @@ whether a connection uses a proxy, and how soon a host name is resolved again.""
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
 import datetime as dt
+import gc
+import socket
+import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from functools import partial
+from typing import Any, Final, Protocol
 
 import grpc
 import grpc.aio
@@ -26,6 +32,7 @@ DIRECT: Final[Options] = (_NO_PROXY, ("grpc.address_http_proxy_enabled_addresses
 
 # gRPC resolves a name again after a connection fails, but by default only every 30 s.
 _RESOLVE_AGAIN: Final = ("grpc.dns_min_time_between_resolutions_ms", 1_000)
+_MAX_WAKEUPS: Final = 1_024  # in one turn of the event loop
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,10 +95,43 @@ def aio_channel(
     if (path := socket_of(address)) is not None:
         address, options = endpoint_of(short_path(path)), (*options, *DIRECT)
     if security is None:
-        return grpc.aio.insecure_channel(address, options=_options(address, options, security))
-    return grpc.aio.secure_channel(
-        address, _client_credentials(security), options=_options(address, options, security)
-    )
+        channel = grpc.aio.insecure_channel(address, options=_options(address, options, security))
+    else:
+        channel = grpc.aio.secure_channel(
+            address, _client_credentials(security), options=_options(address, options, security)
+        )
+    _drain_wakeups()
+    return channel
+
+
+def _drain_wakeups() -> None:
+    """Make the running event loop consume all of gRPC's pending wakeups in each turn.
+
+    gRPC's poller thread writes one byte to a socket for each completed operation, but the loop
+    reads only one byte per turn. The socket holds a few hundred. Once it is full, the whole process
+    completes one operation per turn, so calls time out, and their retries lengthen the turns.
+
+    gRPC has no public access to its poller. If a version is built differently, this does nothing.
+    """
+    with suppress(AttributeError, RuntimeError):
+        loop = asyncio.get_running_loop()
+        for thread in threading.enumerate():
+            poller: Any = getattr(getattr(thread, "_target", None), "__self__", None)
+            if type(poller).__name__ != "PollerCompletionQueue":
+                continue
+            for loops in gc.get_referents(poller):
+                if isinstance(loops, dict) and loop in loops:
+                    wakeups = loops[loop].read_socket
+                    reader = partial(_handle_all, wakeups, partial(poller._handle_events, loop))
+                    contextvars.Context().run(loop.add_reader, wakeups, reader)
+
+
+def _handle_all(wakeups: socket.socket, handle_one: Callable[[], None]) -> None:
+    try:
+        for _ in wakeups.recv(_MAX_WAKEUPS, socket.MSG_PEEK):
+            handle_one()
+    except OSError:
+        pass  # the loop of another thread took the rest, or gRPC has shut down
 
 
 def blocking_channel(
@@ -109,6 +149,7 @@ def add_port(
     server: grpc.aio.Server, address: str, certificates: PortCertificates | None = INSECURE
 ) -> int:
     """Let `server` listen on `address`. Return the port. Raises RuntimeError if this fails."""
+    _drain_wakeups()
     if certificates is None:
         return server.add_insecure_port(address)
 

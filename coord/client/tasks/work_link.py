@@ -158,7 +158,9 @@ class WorkLink:
         """Return the response to a request under a sequence of the session. The request goes over
         the stream. If the stream ends without an answer, a call repeats it. Raises CoordError."""
         stream, connection, failed = self._stream, self._connection, None
-        if stream is not None and stream.usable and session is self._session:
+        # A busy node can take seconds to accept a new stream, and renewals cannot wait for that.
+        is_accepted = self.connected.is_set() and session is self._session
+        if stream is not None and stream.usable and is_accepted:
             assert connection is not None
             watch = self._discovery.liveness.begin(connection)
             try:
@@ -276,6 +278,7 @@ class WorkLink:
         assert stream is not None
         assert session is not None
         assert connection is not None
+        connection.answered()
         if message.welcome:
             self._discovery.answered(connection)
             self.connected.set()
