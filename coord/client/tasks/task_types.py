@@ -22,7 +22,7 @@ from coord.task_options.table import OPTIONS
 
 _SERVICE: Final = "/coord.v1.TaskTypes/"
 DECLARE_TYPES = ClientMethod(
-    _SERVICE + "Declare", pb.DeclareTaskTypesRequest, pb.DeclareTaskTypesResponse, alone=True
+    _SERVICE + "Declare", pb.DeclareTaskTypesRequest, pb.DeclareTaskTypesResponse
 )
 LIST_TYPES = ClientMethod(
     _SERVICE + "List", pb.ListTaskTypesRequest, pb.ListTaskTypesResponse, alone=True

@@ -164,7 +164,9 @@ class WorkLink:
             assert connection is not None
             watch = self._discovery.liveness.begin(connection)
             try:
-                limit_s = min(deadline.remaining_s, ATTEMPT_TIMEOUT_S)
+                limit_s = min(
+                    deadline.remaining_s, ATTEMPT_TIMEOUT_S * connection.patience.slowness
+                )
                 answer = await stream.ask(method.path, request, limit_s)
                 return cast(Rep, answer)  # the shape of all these responses
             except CoordError as error:

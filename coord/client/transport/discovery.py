@@ -25,6 +25,7 @@ from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
 from coord.client.transport.liveness import NODE_STATUS, Liveness
+from coord.client.transport.patience import MAX_SLOWNESS
 from coord.durations import backoff
 from coord.pb import cluster_pb2 as pb
 
@@ -104,7 +105,7 @@ class Discovery:
         self.refresh_soon()
         with contextlib.suppress(TimeoutError):
             # In Python 3.11, `wait_for` can swallow the caller's cancellation.
-            async with asyncio.timeout(min(timeout_s, PROBE_WAIT_S)):
+            async with asyncio.timeout(min(timeout_s, max(PROBE_WAIT_S, timeout_s / 2))):
                 await self._looked.wait()
         self._looked.set()
 
@@ -201,10 +202,10 @@ class Discovery:
 
     async def _probe_all(self) -> None:
         probes = {self._probing(address) for address in self.addresses}
-        until_s = clock.now_s() + PROBE_WAIT_S
+        began_s = clock.now_s()
         while probes and self._leader is None:
             done, probes = await asyncio.wait(
-                probes, timeout=until_s - clock.now_s(), return_when=asyncio.FIRST_COMPLETED
+                probes, timeout=self._wait_left_s(began_s), return_when=asyncio.FIRST_COMPLETED
             )
             if not done:
                 break
@@ -214,8 +215,17 @@ class Discovery:
         if not self._members_known or (leader_named and self._leader is None):
             await self._learn_members()
         if probes:
-            await asyncio.wait(probes, timeout=until_s - clock.now_s())
+            await asyncio.wait(probes, timeout=began_s + PROBE_WAIT_S - clock.now_s())
         self._looked.set()
+
+    def _wait_left_s(self, began_s: float) -> float:
+        """Return how much longer to wait for the leader's response. If even the fastest node is
+        slow, the first calls wait for the leader, because forwarding them would cost it more."""
+        slowness = 1.0
+        if not self._looked.is_set():
+            known = [self._connections[address].patience.slowness for address in self._statuses]
+            slowness = min(known, default=MAX_SLOWNESS)
+        return began_s + PROBE_WAIT_S * slowness - clock.now_s()
 
     def _probing(self, address: str) -> asyncio.Task[bool]:
         """Return the probe of this node that is in flight, starting one if there is none."""
@@ -229,6 +239,7 @@ class Discovery:
         connection = self._connections[address]
         # Only a unary call learns why a connection cannot be made.
         method = _STREAMED_STATUS if address in self._statuses else NODE_STATUS
+        began_s = clock.now_s()
         try:
             reply = await connection.call(method, pb.NodeStatusRequest(), PROBE_TIMEOUT_S)
         except CoordError as error:
@@ -239,6 +250,7 @@ class Discovery:
                 self._suspect_until[address] = clock.now_s() + SUSPECT_MAX_S
             return isinstance(error, DeadlineError)
         connection.answered(probe=True)
+        connection.patience.probed(clock.now_s() - began_s)
         self._take_status(address, reply)
         return False
 

@@ -18,6 +18,7 @@ from itertools import count
 from coord import clock
 from coord.client.transport.alarm import Deadlines
 from coord.client.transport.channel import ClientMethod, Connection
+from coord.client.transport.patience import PROMPT_S
 from coord.pb import cluster_pb2 as pb
 
 NODE_STATUS = ClientMethod(
@@ -46,6 +47,7 @@ class Liveness:
         self._on_mute = on_mute
         self._open: Counter[str] = Counter()  # watched calls under way, by address
         self._checks: dict[str, asyncio.Task[None]] = {}
+        self._timed: dict[int, float] = {}  # when the calls to slow nodes began
         self._numbers = count()
         self._doubts: Deadlines[tuple[Connection, int]] = Deadlines(lambda key: self._doubt(key[0]))
 
@@ -53,13 +55,20 @@ class Liveness:
         """Watch a call that has gone out. `end` must follow, with the number returned."""
         self._open[connection.address] += 1
         watch = next(self._numbers)
-        self._doubts.add((connection, watch), DOUBT_AFTER_S)
+        doubt_s = DOUBT_AFTER_S
+        if connection.patience.lag_s > PROMPT_S:
+            doubt_s *= connection.patience.slowness
+            self._timed[watch] = clock.now_s()
+        self._doubts.add((connection, watch), doubt_s)
         return watch
 
     def end(self, connection: Connection, watch: int) -> None:
         """Stop watching a call that is over, however it ended."""
         self._doubts.discard((connection, watch))
         self._open[connection.address] -= 1
+        if watch in self._timed and connection.served_at_s >= (began_s := self._timed.pop(watch)):
+            patience = connection.patience
+            patience.lag_s = min(patience.lag_s, clock.now_s() - began_s)
 
     async def close(self) -> None:
         self._doubts.clear()
@@ -82,12 +91,13 @@ class Liveness:
             self._doubt(connection)
 
     async def _check(self, connection: Connection) -> None:
+        patience = connection.patience
         while True:
-            pause_s = connection.heard_at_s + DOUBT_AFTER_S - clock.now_s()
+            pause_s = connection.heard_at_s + DOUBT_AFTER_S * patience.slowness - clock.now_s()
             if pause_s < _MIN_PAUSE_S:
                 if not await self._answers(connection):
                     return
-                pause_s = ASK_AGAIN_AFTER_S
+                pause_s = max(ASK_AGAIN_AFTER_S, DOUBT_AFTER_S * patience.slowness)
             await asyncio.sleep(pause_s)
             if not self._open[connection.address]:
                 return
@@ -96,7 +106,8 @@ class Liveness:
         """Probe a node, and return whether anything arrives. If it is mute, close the
         connection."""
         heard_at_s, probe = connection.heard_at_s, self._probe(connection.address)
-        part_s = ANSWER_WITHIN_S * connection.patience.factor / _WAIT_PARTS
+        patience = connection.patience
+        part_s = ANSWER_WITHIN_S * max(patience.factor, patience.slowness) / _WAIT_PARTS
         for _ in range(_WAIT_PARTS):
             await asyncio.wait({probe}, timeout=part_s)
             if connection.heard_at_s > heard_at_s:
@@ -105,7 +116,7 @@ class Liveness:
                 if not probe.result():
                     return False  # the node is gone or refuses: its calls learn that by themselves
                 break
-        connection.patience.raise_it()
+        patience.raise_it()
         self._on_mute(connection)
         await connection.close()
         return False

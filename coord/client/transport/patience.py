@@ -14,6 +14,8 @@ from coord.durations import backoff
 
 MOST: Final = 8
 CALM_S: Final = 10.0
+PROMPT_S: Final = 0.1  # a node that answers a probe in this time is not busy
+MAX_SLOWNESS: Final = 4.0
 
 
 class Patience:
@@ -22,6 +24,20 @@ class Patience:
     def __init__(self) -> None:
         self._factor = 1
         self._raised_at_s = 0.0
+        self.lag_s = 0.0  # the duration of the last probe, or of a faster call since then
+        self._probed_at_s = 0.0
+
+    @property
+    def slowness(self) -> float:
+        """How many times slower than a prompt node this one has lately responded, from 1 to
+        `MAX_SLOWNESS`. Unlike `factor`, it rises before anything times out."""
+        if self.lag_s <= PROMPT_S or clock.now_s() > self._probed_at_s + 2 * CALM_S:
+            return 1.0
+        return min(self.lag_s / PROMPT_S, MAX_SLOWNESS)
+
+    def probed(self, lag_s: float) -> None:
+        """Record how long the node took to answer a probe."""
+        self.lag_s, self._probed_at_s = lag_s, clock.now_s()
 
     @property
     def factor(self) -> int:

@@ -183,15 +183,16 @@ class Caller:
         while True:
             attempts.check_time()
             connection = self.discovery.pick()
-            limit_s = min(deadline.remaining_s, attempt_s)
-            served_at_s, failures = connection.served_at_s, connection.failures
+            slowness = 1.0 if wait_ms else connection.patience.slowness
+            limit_s = min(deadline.remaining_s, attempt_s * slowness)
+            heard_at_s, failures = connection.heard_at_s, connection.failures
             watch = None if wait_ms else self.discovery.liveness.begin(connection)
             attempts.under_way = True
             try:
                 reply = await connection.call(method, request, limit_s, metadata)
             except CoordError as error:
                 attempts.under_way = False
-                if not _is_only_slow(connection, error, served_at_s):
+                if not _is_only_slow(connection, error, heard_at_s):
                     self.note(connection, error, counted=connection.failures > failures)
                 elif not wait_ms:
                     attempt_s *= 2  # a repeat costs the node as much as the original
@@ -270,11 +271,14 @@ class Caller:
             self.discovery.answered(connection)
 
 
-def _is_only_slow(connection: Connection, error: CoordError, served_at_s: float) -> bool:
-    """Return whether an attempt timed out on a node that is still serving other calls. Another node
-    would only forward the call. `served_at_s` is from the start of the attempt."""
+def _is_only_slow(connection: Connection, error: CoordError, heard_at_s: float) -> bool:
+    """Return whether an attempt timed out on a busy node: one that serves other calls, or answers
+    probes slowly. Another node would only forward the call. `heard_at_s` is from the start of the
+    attempt."""
     timed_out = isinstance(error, DeadlineError) or error.reason == "DEADLINE"
-    return timed_out and connection.served_at_s > max(served_at_s, clock.now_s() - ANSWER_WITHIN_S)
+    slowness = connection.patience.slowness
+    alive_at_s = connection.heard_at_s if slowness > 1 else connection.served_at_s
+    return timed_out and alive_at_s > max(heard_at_s, clock.now_s() - ANSWER_WITHIN_S * slowness)
 
 
 def _waiting_until(request: Req, end_s: float) -> Req:

@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from coord.client import BusyError, Client
-from coord.client.kv import PUT
+from coord.client.kv import PUT, RANGE
 from coord.client.transport.discovery import STATUS
 from coord.client.transport.liveness import NODE_STATUS
 from tests.support.client import Behaviour, FakeNode, fake_cluster, never_applied, path_of, refuse
@@ -79,6 +79,16 @@ async def test_slow_nodes_get_one_probe_each_and_the_leader_is_found():
         assert [node.count(NODE_STATUS) for node in nodes] == [1, 1, 1]
 
 
+async def test_a_lone_call_waits_for_a_slow_leader_instead_of_being_forwarded():
+    async with fake_cluster(2) as (leader, other), client_of([other, leader]) as client:
+        delay_probes(leader, lambda: asyncio.sleep(2))
+        delay_probes(other, lambda: asyncio.sleep(1.2))
+        leader.next_calls(RANGE, after(7))
+        await client.kv.get("k")
+        assert (leader.count(RANGE), other.count(RANGE), connections(leader)) == (1, 0, 1)
+        assert leader.count(NODE_STATUS) <= 3
+
+
 async def test_members_are_learned_from_the_probe():
     async with fake_cluster(2) as (leader, follower), client_of([follower]) as client:
         status = follower._node_status()
@@ -114,9 +124,10 @@ async def test_a_late_event_loop_does_not_blame_the_node(monkeypatch):
     monkeypatch.undo()
 
 
-async def test_a_leader_that_pauses_under_load_is_left_as_soon_as_an_idle_one():
+async def test_a_leader_that_pauses_is_left_promptly_after_its_last_response():
     async with fake_cluster(2) as (old, new), client_of([old, new]) as client:
-        await client.open_session()
+        delay_probes(old, lambda: asyncio.sleep(0.8))
+        await client.open_session()  # a prompt response, so the slow probe no longer counts
         old.next_calls(PUT, after(60), after(0.4))
         write = asyncio.create_task(client.kv.put("a", "v"))
         await asyncio.create_task(client.kv.put("b", "v"))
