@@ -63,7 +63,7 @@ class Upkeep:
         values = self._values
         if now >= self._flush_at:
             self._flush_at, self._paused = now + values.limits.flush_s, False
-            values.writer.flush()
+            values.writer.flush_if_due()
         if values.searches is not None:
             values.searches.tick()
         if self._import is not None and not self._import.fetching:

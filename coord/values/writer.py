@@ -17,6 +17,8 @@ from coord.wal.errors import DiskFullError
 
 _MEBIBYTE: Final = 1024 * 1024
 _BATCH_VALUES: Final = 2_048
+_BUSY_VALUES: Final = 32  # in one period
+_MAX_PERIODS: Final = 8
 
 Synced = Callable[[DiskFullError | None], None]
 
@@ -28,7 +30,7 @@ class ValueLimits:
     cache_bytes: int = 32 * _MEBIBYTE
     batch_bytes: int = 4 * _MEBIBYTE  # that start a write; a backlog makes larger ones
     max_pending_bytes: int = 32 * _MEBIBYTE  # then applying waits for the store
-    flush_s: float = 0.5  # before a batch that is not full is written
+    flush_s: float = 0.5  # the period of `Writer.flush_if_due`
     answer_bytes: int = _MEBIBYTE  # in one message to a peer
     answer_s: float = 3.0  # before the next peer is asked
     repair_s: float = 5.0  # between searches for values that were not found
@@ -52,6 +54,8 @@ class Writer:
         self.is_full = False  # the last write found no space
         self._writing = False
         self._written = 0  # values
+        self._recent = 0  # values that were added in this period
+        self._periods = 0  # since the last write began
         self._syncs: deque[tuple[int, Synced]] = deque()
 
     def attach(self, worker: StoreWorker, failed: Callable[[BaseException], None]) -> None:
@@ -68,6 +72,7 @@ class Writer:
         if key not in self.pending:
             self.pending[key] = stored
             self.pending_bytes += len(stored)
+            self._recent += 1
             if self.pending_bytes >= self._limits.batch_bytes and not self.is_full:
                 self.flush()
 
@@ -84,6 +89,17 @@ class Writer:
         self._syncs.append((self._written + len(self.pending), done))
         self.flush()
 
+    def flush_if_due(self) -> None:
+        """End a period, and write a partial batch unless it is still filling quickly.
+
+        Keys are hashes, so even a hundred values rewrite much of the store's index, and the log's
+        syncs queue behind that write."""
+        is_filling = self._recent >= _BUSY_VALUES and len(self.pending) < _BATCH_VALUES
+        self._recent = 0
+        self._periods = self._periods + 1 if self.pending else 0
+        if not is_filling or self._periods >= _MAX_PERIODS or self.is_full:
+            self.flush()
+
     def flush(self) -> None:
         """Write the oldest pending values, unless a write is running."""
         if self._writing or not self.pending or self._worker is None:
@@ -95,7 +111,7 @@ class Writer:
             size += len(stored)
             if size >= most or len(batch) == _BATCH_VALUES:
                 break
-        self._writing = True
+        self._writing, self._periods = True, 0
         self._worker.run(lambda store: store.write(batch), lambda end: self._wrote(batch, end))
 
     def _wrote(self, batch: dict[bytes, bytes], outcome: Any) -> None:

@@ -25,10 +25,10 @@ LIMITS = ValueLimits(cache_bytes=0, batch_bytes=20, max_pending_bytes=40)
 class Node:
     """The values of a node, its worker, and its two peers."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: ValueLimits = LIMITS) -> None:
         self.disk = SimDisk()
         self.store = SimValueStore(self.disk)
-        self.values = Values(LIMITS)
+        self.values = Values(limits)
         self.values.attach(self.store, self, lambda error: pytest.fail(str(error)))
         self.searches = self.values.searches = Searches(self, LIMITS.answer_s)
         self.upkeep = Upkeep(self.values)
@@ -234,3 +234,22 @@ def test_the_scan_is_paced_and_repeats(node: Node) -> None:
     assert node.values.damaged == 0
     node.work()
     assert node.upkeep.alarms == ["VALUES_MISSING"]
+
+
+@pytest.mark.parametrize(
+    ("arrivals", "pending"),
+    [
+        ([3, 3], [0, 0]),
+        ([40, 40, 0], [40, 80, 0]),
+        ([0] * 9 + [40] * 9, [0] * 9 + [40, 80, 120, 160, 200, 240, 280, 0, 40]),
+    ],
+    ids=["trickle", "burst", "steady"],
+)
+def test_a_batch_that_fills_quickly_waits_for_a_bounded_time(arrivals, pending):
+    node, seen = Node(ValueLimits()), []
+    for period, count in enumerate(arrivals):
+        for number in range(count):
+            node.values.writer.add(b"%d/%d" % (period, number), b"value")
+        node.work(0.5)
+        seen.append(len(node.values.writer.pending))
+    assert seen == pending
