@@ -19,6 +19,7 @@ different speeds, and for handlers that take a moment to stop.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Sequence
 
 import structlog
@@ -53,6 +54,7 @@ class Heartbeats:
         self._due: dict[tuple[str, int], float] = {}
         self._timers: dict[tuple[str, int], asyncio.TimerHandle] = {}
         self._wake = asyncio.Event()
+        self._wake_at = math.inf  # the time until which `run` sleeps
         self._sending = asyncio.Lock()
         self._retry_at = 0.0
         self._log = structlog.get_logger("agentnode.heartbeat")
@@ -69,7 +71,6 @@ class Heartbeats:
         self._schedule(held, held.lease_start)
         if is_late(held):
             self._timers.pop(held.key).cancel()  # `confirm` decides, before the handler starts
-        self._wake.set()
 
     def remove(self, held: HeldTask) -> None:
         """Stop keeping the lease: the task is settled or lost."""
@@ -89,8 +90,7 @@ class Heartbeats:
         wait_s = self._report_wait_s(held)
         due = asyncio.get_running_loop().time() + wait_s
         if due < self._due[held.key]:
-            self._due[held.key] = due
-            self._wake.set()
+            self._set_due(held, due)
 
     def lost(self, task_id: str, fencing_token: int, detail: str) -> None:
         """Give up a lease that the cluster says is over."""
@@ -104,7 +104,10 @@ class Heartbeats:
         for key in keys:
             held = self._held.get(key)
             if held is not None and sent_at > held.lease_start:
+                due = self._due[key]
                 self._schedule(held, sent_at)
+                if held.has_checkpoint or held.has_progress:  # the keeper does not send reports
+                    self._set_due(held, due)
 
     async def run(self) -> None:
         """Send heartbeats until cancelled."""
@@ -135,8 +138,14 @@ class Heartbeats:
         due = renewed_at + held.claim.lease_ttl_ms / 3000
         if held.has_checkpoint or held.has_progress:
             due = min(due, renewed_at + self._report_wait_s(held))
-        self._due[held.key] = due
+        self._set_due(held, due)
         self._await_expiry(held)
+
+    def _set_due(self, held: HeldTask, due: float) -> None:
+        """Wake `run` only if it would oversleep, because it then examines every task."""
+        self._due[held.key] = due
+        if due < self._wake_at:
+            self._wake.set()
 
     def _await_expiry(self, held: HeldTask) -> None:
         timer = self._timers.pop(held.key, None)
@@ -158,15 +167,19 @@ class Heartbeats:
         loop = asyncio.get_running_loop()
         while True:
             self._wake.clear()
-            due = max(min(self._due.values(), default=float("inf")), self._retry_at)
+            due = self._wake_at = self._next_due()
             wait_s = due - loop.time()
             if wait_s <= 0:
                 return
             try:
-                async with asyncio.timeout(None if wait_s == float("inf") else wait_s):
+                async with asyncio.timeout(None if wait_s == math.inf else wait_s):
                     await self._wake.wait()
             except TimeoutError:
-                return
+                if self._next_due() <= due:  # the keeper may have renewed the leases meanwhile
+                    return
+
+    def _next_due(self) -> float:
+        return max(min(self._due.values(), default=math.inf), self._retry_at)
 
     async def _beat(self, candidates: Sequence[HeldTask]) -> bool:
         """Send one call at a time, so that an older checkpoint never overtakes a newer one."""
@@ -201,7 +214,7 @@ class Heartbeats:
         else:
             # The report is at fault, not the lease. It must never be repeated.
             held.confirm(report)
-            self._due[held.key] = asyncio.get_running_loop().time() + _RETRY_S
+            self._set_due(held, asyncio.get_running_loop().time() + _RETRY_S)
             self._log.error("heartbeat refused", **held.log_fields, reason=result.error.reason)
 
     def _expire(self, held: HeldTask, lease_start: float) -> None:

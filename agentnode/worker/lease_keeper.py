@@ -72,6 +72,7 @@ class Keeper:
         self._session_period_s = 5.0
         self._heard_s = time.monotonic()
         self._news = asyncio.Event()
+        self._wake_at_s = 0.0  # the time until which `keep_leases` sleeps
 
     def take(self, message: dict[str, Any]) -> None:
         """Handle a message of the worker."""
@@ -80,8 +81,10 @@ class Keeper:
             self._leases.pop((task_id, token), None)
         for task_id, token, ttl_ms, since_s, standing in message.get("hold", ()):
             ttl_s = ttl_ms / 1_000
-            self._leases[task_id, token] = Lease(ttl_s, since_s + ttl_s / 4, Standing(standing))
-            self._news.set()
+            due_s = since_s + ttl_s / 4
+            self._leases[task_id, token] = Lease(ttl_s, due_s, Standing(standing))
+            if due_s < self._wake_at_s:  # every wake-up examines all leases
+                self._news.set()
         self._family = message.get("family", self._family)
         self._is_patient = message.get("patient", self._is_patient)
         if "session" in message:
@@ -165,6 +168,7 @@ class Keeper:
     async def _until_due(self) -> None:
         now_s = time.monotonic()
         wait_s = min((lease.due_s for lease in self._leases.values()), default=now_s + 60) - now_s
+        self._wake_at_s = now_s + wait_s
         self._news.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(max(wait_s, _LEAST_PERIOD_S)):

@@ -16,6 +16,7 @@ from agentnode.worker.heartbeat import Heartbeats
 from coord.client import ClaimedTask, TaskState
 from tests.support.agentnode import FakeClient, FakeWork, running_worker, unavailable
 from tests.support.loop_clock import LoopClock
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
 # Heartbeats are due every third of it. No machine is so slow that it ends by itself, and the clock
@@ -426,3 +427,34 @@ async def test_claim_that_took_most_of_its_lease_is_asked_about_first(registry: 
         await eventually(lambda: worker.running == 0)
     assert started == []
     assert task.results == []
+
+
+@on_virtual_time
+@pytest.mark.parametrize("reports", [0, 1])
+@pytest.mark.parametrize("more_tasks_arrive", [False, True])
+async def test_only_reports_are_sent_while_the_keeper_renews(reports, more_tasks_arrive) -> None:
+    client, now = FakeClient(), asyncio.get_running_loop().time
+    heartbeats, held = Heartbeats(client.tasks), []
+
+    async def take():
+        task = client.tasks.add()
+        held.append(HeldTask(await client.tasks.next_task(LEASE_MS), lease_start=now()))
+        heartbeats.add(held[-1])
+        return task
+
+    first = await take()
+    running = asyncio.create_task(heartbeats.run())
+    if reports:
+        held[0].report(progress=500)
+        heartbeats.reported(held[0])
+    for _ in range(6):
+        await asyncio.sleep(LEASE_S / 4)
+        heartbeats.renewed([one.key for one in held], now())
+        if more_tasks_arrive:
+            await take()
+    assert first.heartbeats == reports
+    assert not held[0].has_progress
+    await asyncio.sleep(LEASE_S / 2)  # the keeper has stopped
+    assert first.heartbeats == reports + 1
+    running.cancel()
+    await asyncio.wait({running})
