@@ -127,6 +127,8 @@ class Proposer(Generic[OutcomeT]):
         # turn is limited.
         self._telling: SlicedCalls[_Told] = SlicedCalls(scheduler.call_soon, _tell, _TOLD_A_TURN)
         self._in_flight = 0
+        self.proposed = 0  # entries so far
+        self._last_applied = 0  # counted like `proposed`
         self._empty_wanted = False
         self._flush_scheduled = False
         self._retry_timer: Timer | None = None
@@ -143,6 +145,13 @@ class Proposer(Generic[OutcomeT]):
     def in_flight(self) -> int:
         """The number of proposed entries whose outcome is not known yet."""
         return self._in_flight
+
+    def has_applied_after(self, proposed: int) -> bool:
+        """Return whether an entry was proposed and applied since `self.proposed` had this value.
+
+        If so, the applied state has every write that any leader had committed by then, because
+        those precede the entry in the log. A read that arrived then needs no read barrier."""
+        return self._last_applied > proposed
 
     def submit(
         self,
@@ -338,7 +347,8 @@ class Proposer(Generic[OutcomeT]):
             return True
         self._clock.start()  # continues if it stood still
         self._in_flight += 1
-        outcome.add_done_callback(partial(self._on_outcome, requests))
+        self.proposed += 1
+        outcome.add_done_callback(partial(self._on_outcome, self.proposed, requests))
         return True
 
     def _put_back(self, requests: list[_Pending], retry_after_ms: int) -> None:
@@ -360,7 +370,7 @@ class Proposer(Generic[OutcomeT]):
             self._retry_timer.cancel()
             self._retry_timer = None
 
-    def _on_outcome(self, requests: list[_Pending], outcome: Outcome[object]) -> None:
+    def _on_outcome(self, number: int, requests: list[_Pending], outcome: Outcome[object]) -> None:
         self._in_flight -= 1
         if self._waiting.count or self._empty_wanted:
             self._schedule_flush()
@@ -375,6 +385,7 @@ class Proposer(Generic[OutcomeT]):
         if not isinstance(applied, Applied):
             self._fail(requests, OutcomeUnknownError("applied without an outcome"))
             return
+        self._last_applied = number
         told = zip(requests, applied.replies, strict=True)
         if len(requests) <= _TOLD_A_TURN and not self._telling:
             for one in told:

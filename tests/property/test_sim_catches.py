@@ -294,13 +294,13 @@ def replies_to_others(patch: pytest.MonkeyPatch) -> None:
     """Whoever shares an entry gets the reply to another one's request."""
     tell = Proposer._on_outcome
 
-    def mixed_up(self: Proposer[Any], requests: Any, outcome: SimOutcome) -> None:
+    def mixed_up(self: Proposer[Any], number: int, requests: Any, outcome: SimOutcome) -> None:
         if not outcome.cancelled() and outcome.exception() is None:
             applied = outcome.result()
             mixed = SimOutcome(lambda callback: None)
             mixed.set_result(Applied(applied.replies[::-1], applied.events, applied.revision))
             outcome = mixed
-        tell(self, requests, outcome)
+        tell(self, number, requests, outcome)
 
     patch.setattr(Proposer, "_on_outcome", mixed_up)
 

@@ -48,6 +48,7 @@ class Claiming:
         self._backend = backend
         self._reading = TurnBudget(MAX_READ_A_TURN)
         self._old_workers = OldWorkers()
+        self._caught_up_term: int | None = None  # the last one in which a read barrier has passed
 
     async def claim(self, call: Call) -> bytes:
         """Tasks under a lease, or none when the time is over."""
@@ -74,7 +75,7 @@ class Claiming:
         request = ClaimRequest(request_id, command, call.raw, call.principal)
         claimant = Claimant(request_id.session_id, queues, command.max_tasks, request)
         turn: bool | Reply = backend.claim_queue.try_enter(claimant)
-        if not turn:
+        if not turn and not (asked.wait_ms and self._may_park_directly(call, request_id)):
             turn = await self._look_closer(call, claimant, request_id.sequence)
         in_front = False
         while True:
@@ -106,10 +107,29 @@ class Claiming:
         finally:
             self._backend.claim_queue.leave(claimant)
 
+    def _may_park_directly(self, call: Call, request_id: RequestId) -> bool:
+        """Return whether a waiting claim needs no read barrier.
+
+        A work stream on this node repeats an empty claim instead of reporting it, so a stale state
+        cannot mislead its worker. Replies from earlier terms must have been applied, though."""
+        backend, leadership = self._backend, self._backend.leadership
+        session = backend.state.sessions.get(request_id.session_id)
+        return (
+            call.prolong is not None
+            and leadership.is_leader
+            and leadership.term == self._caught_up_term
+            and session is not None
+            and session.belongs_to(backend.rules.caller(call))
+            and request_id.sequence >= session.acked_below
+            and not backend.is_repeat(request_id)
+        )
+
     async def _look_closer(self, call: Call, claimant: Claimant, sequence: int) -> bool:
         """Before a claim parks or comes back empty: look behind a barrier. True: let through."""
         backend = self._backend
+        term = backend.leadership.term
         state = await backend.newest()
+        self._caught_up_term = term
         session_id = claimant.session_id
         session = state.sessions.get(session_id)
         caller = backend.rules.caller(call)

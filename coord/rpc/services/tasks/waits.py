@@ -5,6 +5,9 @@ A call keeps a set of the ids that it still waits for, and each event removes on
 thousand tasks takes a thousand steps, however often it is woken. A follower does the waiting
 itself, based on its own log. It asks the leader for the tasks only before and after the wait, when
 it has room for the response.
+
+The response is linearizable. The entry that ends the wait usually proves that the state is current,
+so only other calls need a read barrier.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from coord.runtime import errors
 from coord.runtime.watches import Subject, Watch, subject
 
 _MAX_BYTES: Final = LIMITS.max_answer_bytes
+_BARRIER_S: Final = 1.0  # reserved at the end of a wait, in case it needs a read barrier
 _FINISHED: Final[frozenset[int]] = frozenset(
     {TaskState.COMPLETED, TaskState.DEAD, TaskState.CANCELLED}
 )
@@ -44,7 +48,13 @@ class TaskWaits:
         backend, most_left = self._backend, _most_left(request, task_ids)
         until = backend.wait_until(call, request.wait_ms)
         with backend.parked(call), backend.watches.watch(_ends_of(task_ids)) as watch:
-            await backend.newest()
+            proposed = backend.proposer.proposed
+            left = self._unfinished(task_ids, call.namespace)
+            if len(left) > most_left:
+                await self._until_gone(call, left, most_left, watch, until - _BARRIER_S)
+                await asyncio.sleep(0)  # the proposer learns of an entry after the watches
+            if not backend.proposer.has_applied_after(proposed):
+                await backend.newest()
             while True:
                 left = self._unfinished(task_ids, call.namespace)
                 in_time = await self._until_gone(call, left, most_left, watch, until)
