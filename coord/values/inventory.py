@@ -13,7 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Final
 
-_SWEEP_SLICE: Final = 10_000
+from coord.values.marks import Marks
+
+_SWEEP_SLICE: Final = 2_500
 _GARBAGE: Final = -1  # below every census
 
 
@@ -45,14 +47,15 @@ class Inventory:
     """The keys that are stored, about to be stored, or `missing`."""
 
     def __init__(self) -> None:
-        self._marks: dict[bytes, int] = {}
+        self._marks = Marks()
         self.missing: dict[bytes, None] = {}  # a set with a defined order
         self._imported: set[bytes] = set()  # known only from snapshots that are not installed
         self._current = 0
         self._of_state = 0
         self._of_snapshots: dict[int, int] = {}  # by log index
         self._pins: set[Pin] = set()
-        self._unswept: list[bytes] = []
+        self._unswept: list[bytes] = []  # empty only between sweeps
+        self._later: Iterator[list[bytes]] = iter(())  # the other keys of this sweep
         self._swept_below = 0
         self._spared_by: set[Pin] = set()  # pins that kept garbage in the last sweep
 
@@ -63,21 +66,24 @@ class Inventory:
         return iter(self._marks)
 
     def __contains__(self, key: bytes) -> bool:
-        return key in self._marks
+        return self._marks.get(key) is not None
+
+    def slices(self) -> Iterator[list[bytes]]:
+        """See `Marks.slices`."""
+        return self._marks.slices()
 
     # Keys
 
     def add(self, key: bytes) -> bool:
         """Record a put. Return whether the value has to be written."""
-        is_new = key not in self._marks
+        is_new = self._marks.put(key, self._current)
         self._imported.discard(key)
-        self._marks[key] = self._current
         return self.supplied(key) or is_new
 
     def add_stored(self, keys: Iterable[bytes]) -> None:
         """Record keys that are in the store, without knowing that anything refers to them."""
         for key in keys:
-            self._marks.setdefault(key, 0)
+            self._marks.put(key, 0, replace=False)
 
     def supplied(self, key: bytes) -> bool:
         """Record that the value of a key is at hand. Return whether it was missing."""
@@ -88,11 +94,11 @@ class Inventory:
 
     def lose(self, keys: Iterable[bytes]) -> None:
         """Record that the store lacks these keys. Unknown ones are ignored."""
-        self.missing.update((key, None) for key in keys if key in self._marks)
+        self.missing.update((key, None) for key in keys if key in self)
 
     def is_in_use(self, key: bytes) -> bool:
         """Return whether the state may refer to a key."""
-        return self._marks.get(key, _GARBAGE) >= self._of_state
+        return self._census_of(key) >= self._of_state
 
     # Censuses
 
@@ -103,22 +109,21 @@ class Inventory:
 
     def mark(self, key: bytes) -> None:
         """Record that the state of a running census refers to a key."""
-        if key not in self._marks:
+        if self._marks.put(key, self._current):
             self.missing[key] = None
-        self._marks[key] = self._current
 
     def mark_imported(self, key: bytes) -> None:
         """Record that a received snapshot refers to a key."""
-        if self._marks.get(key, _GARBAGE) == _GARBAGE:
+        if self._census_of(key) == _GARBAGE:
             self._imported.add(key)
         self.mark(key)
 
     def drop_earlier_imports(self) -> None:
         """Make garbage of what abandoned transfers have fetched and the present one does not need.
         A node that cannot catch up takes no snapshot, so nothing else would collect it."""
-        for key in [key for key in self._imported if self._marks[key] < self._current]:
+        for key in [key for key in self._imported if self._census_of(key) < self._current]:
             self._imported.remove(key)
-            self._marks[key] = _GARBAGE
+            self._marks.put(key, _GARBAGE)
             self.sweep_again()
 
     def end_import(self, *, published: bool) -> None:
@@ -163,12 +168,17 @@ class Inventory:
         if not self._unswept:
             if floor <= self._swept_below and self._spared_by <= self._pins:
                 return None
-            self._unswept, self._swept_below, self._spared_by = list(self._marks), floor, set()
+            self._later, self._swept_below, self._spared_by = self.slices(), floor, set()
+            self._unswept = next(self._later, [])
         listing = [(pin, pin.keys) for pin in self._pins if pin.keys is not None]
         garbage: list[bytes] = []
-        for _ in range(min(len(self._unswept), _SWEEP_SLICE)):
+        for _ in range(_SWEEP_SLICE):
+            if not self._unswept:
+                break
             key = self._unswept.pop()
-            if self._marks.get(key, floor) >= floor:
+            self._unswept = self._unswept or next(self._later, [])
+            census = self._marks.get(key)
+            if census is None or census >= floor:
                 continue
             if sparing := [pin for pin, keys in listing if key in keys]:
                 self._spared_by.update(sparing)
@@ -189,8 +199,12 @@ class Inventory:
         """Start another sweep after the present one: it has left garbage behind."""
         self._swept_below = _GARBAGE
 
+    def _census_of(self, key: bytes) -> int:
+        census = self._marks.get(key)
+        return _GARBAGE if census is None else census
+
     def _forget(self, key: bytes) -> None:
-        del self._marks[key]
+        self._marks.remove(key)
         self.missing.pop(key, None)
         self._imported.discard(key)
 

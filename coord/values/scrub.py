@@ -5,6 +5,7 @@ scan only reads: a read marks a damaged value as missing, and `Repair` then fetc
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from coord.values.front import Values
@@ -21,6 +22,7 @@ class Scrub:
     def __init__(self, values: Values) -> None:
         self._values = values
         self._unread: list[bytes] = []
+        self._later: Iterator[list[bytes]] = iter(())
         self._began_at: float | None = None  # None between scans
         self._due_at: float | None = None
         self._reading = False
@@ -33,7 +35,10 @@ class Scrub:
         if now < self._due_at or self._reading or values.writer.pending_bytes >= limits.batch_bytes:
             return
         if self._began_at is None:
-            self._began_at, self._unread = now, [*values.adopted, *values.inventory]
+            self._began_at, self._later = now, values.inventory.slices()
+            self._unread = [*values.adopted, *next(self._later, ())]
+        while len(self._unread) < _STEP_KEYS and (keys := next(self._later, None)):
+            self._unread += keys
         if self._unread:
             self._due_at = now + limits.scrub_step_s
             self._step()

@@ -1,0 +1,90 @@
+"""The census number of each key that a node knows, in little memory.
+
+A dict takes about 130 bytes for a key, and pauses the node whenever it grows. So only the first
+keys are in one. The others are 36-byte records in byte arrays, chosen by Python's salted hash so
+that users cannot crowd one of them."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Final
+
+_KEY_BYTES: Final = 32
+_RECORD: Final = struct.Struct(f"={_KEY_BYTES}si")
+_DICT_KEYS: Final = 20_000
+_BUCKETS: Final = 16_384
+
+
+class Marks:
+    """A mapping from keys to numbers."""
+
+    def __init__(self, dict_keys: int = _DICT_KEYS, buckets: int = _BUCKETS) -> None:
+        self._dict_keys, self._bucket_count = dict_keys, buckets
+        self._first: dict[bytes, int] = {}
+        self._buckets: list[bytearray] = []
+        self._packed = 0
+
+    def __len__(self) -> int:
+        return len(self._first) + self._packed
+
+    def __iter__(self) -> Iterator[bytes]:
+        for keys in self.slices():
+            yield from keys
+
+    def slices(self) -> Iterator[list[bytes]]:
+        """Yield the keys in lists of bounded length, none of them empty. The mapping may change
+        meanwhile: every key that stays in it is yielded once."""
+        if self._first:
+            yield list(self._first)
+        for bucket in self._buckets:
+            if bucket:
+                yield [key for key, _ in _RECORD.iter_unpack(bucket)]
+
+    def get(self, key: bytes) -> int | None:
+        number = self._first.get(key)
+        if number is None and self._packed and len(key) == _KEY_BYTES:
+            bucket, at = self._find(key)
+            if at >= 0:
+                number = _RECORD.unpack_from(bucket, at)[1]
+        return number
+
+    def put(self, key: bytes, number: int, *, replace: bool = True) -> bool:
+        """Set the number of a key, and return whether the key is new."""
+        first = self._first
+        if key in first:
+            if replace:
+                first[key] = number
+            return False
+        is_full = len(first) >= self._dict_keys
+        if (is_full or self._packed) and len(key) == _KEY_BYTES:  # a damaged store has any keys
+            bucket, at = self._find(key)
+            if at >= 0:
+                if replace:
+                    _RECORD.pack_into(bucket, at, key, number)
+                return False
+            if is_full:
+                bucket += _RECORD.pack(key, number)
+                self._packed += 1
+                return True
+        first[key] = number
+        return True
+
+    def remove(self, key: bytes) -> None:
+        """Remove a key. Raises KeyError if it is unknown."""
+        if self._first.pop(key, None) is None:
+            bucket, at = self._find(key)
+            if at < 0 or len(key) != _KEY_BYTES:
+                raise KeyError(key)
+            del bucket[at : at + _RECORD.size]
+            self._packed -= 1
+
+    def _find(self, key: bytes) -> tuple[bytearray, int]:
+        """Return the bucket of a key and the offset of its record, or -1."""
+        if not self._buckets:
+            self._buckets = [bytearray() for _ in range(self._bucket_count)]
+        bucket = self._buckets[hash(key) % self._bucket_count]
+        at = bucket.find(key)
+        while at > 0 and at % _RECORD.size:
+            at = bucket.find(key, at + 1)
+        return bucket, at
