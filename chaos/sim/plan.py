@@ -81,6 +81,7 @@ class Profile:
     workflows: float = 0.0  # share of the operations that are kept for workflows and their tasks
     chunk_bytes: int = 700  # size of the pieces in which a snapshot is sent
     lease_s: float = 0.0  # of leaders
+    seal_after_ms: int = 0  # of idle journals; 0: never
 
 
 PROFILES: dict[str, Profile] = {
@@ -137,6 +138,9 @@ PROFILES: dict[str, Profile] = {
                 (1, 20), late=0.1, clients=2, storm_s=6.0, calm_s=9.0),
         Profile("schedules", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
                 late=0.1, clients=1, storm_s=6.0, calm_s=7.0),
+        Profile("sealing", (*KILLS, *LINKS, *POWER, "lose_value", "crash_in_gc", "transfer"),
+                (4_000, 20_000), (15, 40), (1, 20), late=0.1, think_s=0.05, heal=0.5, storm_s=5.0,
+                values=True, workflows=0.1, chunk_bytes=8_000, seal_after_ms=20),
         Profile("resume", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.8),
         Profile("leader-lease", (*TIMES, *TIMES, *LINKS, *KILLS, *MEMBERS, "isolate", "new_disk",
@@ -223,6 +227,7 @@ class SimPlan:
     workflows: float = 0.0
     chunk_bytes: int = 700
     lease_s: float = 0.0
+    seal_after_ms: int = 0
     level: int = HIGHEST_LEVEL  # the first leader raises the cluster to this feature level
     guarded: bool = False  # whether the rules of access hold
     pipeline: int = 40  # entries in flight
@@ -306,6 +311,7 @@ def make_plan(
         workflows=chosen.workflows or _work_share(seed, nodes, level),
         chunk_bytes=chosen.chunk_bytes,
         lease_s=chosen.lease_s,
+        seal_after_ms=chosen.seal_after_ms,
         level=level,
         guarded=level >= RULES_LEVEL
         and chosen.name != "operators"  # simulated users have no right to erase

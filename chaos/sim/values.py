@@ -118,6 +118,10 @@ class ValueChecks:
             for _ in decode_snapshot(chunks, lambda ref: keys.append(ref.key)):
                 pass
         for key in self._snapshots[meta.index]:
+            if key not in self._written:
+                raise Violation(
+                    f"a snapshot refers to value {key.hex()}, which no entry has stored"
+                )
             if key not in self._harmed and not self._is_intact(key, node):
                 raise Violation(f"{node.node_id} lacks a value of its snapshot {meta.index}")
 

@@ -45,6 +45,7 @@ from coord.runtime.driver import Driver, DriverLog
 from coord.runtime.errors import CallError, level_too_low
 from coord.runtime.matches import ClaimRequest
 from coord.runtime.proposer import ProposerLimits
+from coord.runtime.sealer import Sealer
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.values.front import Values
 
@@ -192,6 +193,15 @@ class Service:
         )
         self.host.inner.on_applied(self.driver.on_applied)
         self.host.inner.on_restored(self.driver.on_restored)
+        self._sealer = Sealer(
+            lambda: self.host.inner.state,
+            self.clock,
+            self.driver.proposer,
+            self.scheduler,
+            plan.seal_after_ms,
+            has_space=lambda: True,
+        )
+        self.host.inner.on_applied(self._sealer.on_applied)
 
     def leadership_changed(self) -> None:
         """React to a change of role, term, leader or members."""
@@ -199,6 +209,7 @@ class Service:
         known.is_leader, known.leader_id = port.leads(), port.leader_hint()
         known.members = port.membership_now
         self.driver.on_leader_change(known)
+        self._sealer.on_leader_change(known)
 
     def write(self, item: EnvelopeItem, done: Done, *, owner: str = "", hold_ms: int = 0) -> None:
         """Log a command and answer with its reply. `owner` identifies the client."""

@@ -140,6 +140,7 @@ def test_every_action_is_a_method() -> None:
         "backup schedule",
         "supply",
         "evict runs",
+        "seal journals",
     }
     assert {spec.access.action for spec in REGISTRY.commands.values()} - methods == internal
 

@@ -1,0 +1,102 @@
+"""Sealed journals in the state machine."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+from coord.core.base.values import ref_of
+from coord.core.cluster.commands import RaiseLevel
+from coord.core.domains import state_size
+from coord.core.growth import Growth
+from coord.core.invariants import check_state
+from coord.core.journal import packing
+from coord.core.journal.commands import JournalItem, WriteJournal, Written
+from coord.core.journal.queries import journal_of
+from coord.core.journal.sealing import ENTRIES_AT_ONCE, MAX_SEALED_ENTRIES, SealJournals
+from coord.core.journal.state import Entry, add_entry
+from coord.core.tasks.records import serial_of
+from coord.core.waits.commands import SignalTask, WaitTask
+from tests.unit.core.test_references import BEGUN, DONE, STEP, Node, large
+
+
+def with_steps(node: Node, *outcomes: bytes) -> tuple[tuple[str, int], int]:
+    held = node.claimed(b"")
+    items = [JournalItem(*held, f"s{at}", STEP, one) for at, one in enumerate(outcomes)]
+    node.do(WriteJournal(items))
+    return held, serial_of(held[0])
+
+
+def test_the_packed_form_never_changes() -> None:
+    ref = ref_of(b"x")
+    entries = [
+        ('é\0"', 1, b"\0a", 7, 1, "w", 1_000, "", ""),
+        ("b", 3, ref, 7, 1, "w", 990, "", ""),
+        ("c", 5, b"z", 0, 0, "", 990, "go", "{}"),
+    ]
+    text = r'[["é\u0000\"",1,2,1000,7,1,"w","",""],["b",3,-1,-10],["c",5,1,0,0,0,"","go","{}"]]'
+    row = (9, 1, 3, 1_234, text.encode() + b"\0\0az", ref)
+    assert packing.encode_packed(9, packing.pack(entries, 1_234)) == row
+    assert packing.unpack(packing.decode_packed(row)[1]) == entries
+
+
+def test_a_journal_from_before_references_is_sealed_after_the_upgrade() -> None:
+    node, outcomes = Node(level=7), [large(size, size) for size in (0, 199, 200, 5_000)]
+    _, serial = with_steps(node, *outcomes)
+    size = state_size(node.machine.state)
+    node.do(RaiseLevel(9))
+    node.do(SealJournals((serial, serial, 999)))
+    restored = node.restored()
+    check_state(restored.state)
+    assert restored.digest() == node.machine.digest()
+    assert [
+        node.read(one.outcome) for one in journal_of(restored.state).entries.of(serial)
+    ] == outcomes
+    assert restored.state.ctx.refs.of_namespace("team") == (2, 5_200)
+    assert state_size(restored.state) == state_size(node.machine.state) < size - 6_000
+
+
+def test_repeats_leave_it_sealed_and_changes_reopen_it() -> None:
+    node = Node(level=9)
+    held, serial = with_steps(node, b"1")
+    signal, end = SignalTask(held[0], "go", b"", "id"), JournalItem(*held, "e", DONE, b"paid")
+    sealed = journal_of(node.machine.state).storage.sealed
+    begin, wait = JournalItem(*held, "e", BEGUN), WaitTask(*held, "w", ("go",), None)
+    for command, repeated in [
+        (signal, (True, False)),
+        (WriteJournal([begin]), ((Written(3, True),),)),
+        (WriteJournal([end]), ((Written(3, True),),)),
+        (wait, (4,)),
+    ]:
+        node.do(command)
+        assert serial not in sealed
+        node.do(SealJournals((serial,)))
+        assert node.do(command) == repeated
+        assert serial in sealed
+
+
+def test_the_work_of_one_command_is_bounded() -> None:
+    node, fitting = Node(level=9), ENTRIES_AT_ONCE // MAX_SEALED_ENTRIES
+    lengths = [MAX_SEALED_ENTRIES + 1] + [MAX_SEALED_ENTRIES] * (fitting + 1)
+    serials = [with_steps(node, *[b""] * length)[1] for length in lengths]
+    node.do(SealJournals(tuple(serials)))
+    assert list(journal_of(node.machine.state).storage.sealed) == serials[1:-1]
+
+
+def test_a_user_is_charged_for_their_own_entries_whether_or_not_they_are_sealed() -> None:
+    node = Node(level=9)
+    _, serial = with_steps(node, large("before the alarm"))
+    state, tables = node.machine.state, journal_of(node.machine.state)
+    growth = Growth(state, 1 << 30)
+    for user, size in ("ann", 2_000), ("bob", 3_000):
+        state.ctx.caller = SimpleNamespace(user=user)
+        add_entry(
+            state.ctx, tables, state.tasks[serial], Entry(user, STEP, bytes(size), 0, 0, "", 0)
+        )
+        state.ctx.caller = None
+        growth.update()
+        node.do(SealJournals((serial,)))
+        growth.update()
+    assert growth.disk == {"ann": 2_000, "bob": 3_000}
+    tables.storage.remove_sealed(serial)
+    growth.update()
+    assert growth.disk.total() == growth.memory.total() == 0
