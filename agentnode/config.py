@@ -64,7 +64,7 @@ class WorkerConfig:
         if not self.queues or not all(self.queues):
             raise ValueError("queues: specify at least one queue, as in --queues a,b")
         for name, low, high in (
-            ("slots", 1, 1_000),
+            ("slots", 1, 10_000),
             ("lease_ttl_ms", 100, 86_400_000),
             ("drain_timeout_ms", 0, 86_400_000),
             ("cancel_grace_ms", 0, 600_000),

@@ -24,6 +24,7 @@ from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runner import HostedRunner
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
+from agentnode.worker.startup import open_session
 from agentnode.worker.worker import Worker
 from coord.client import Client, CoordError, NotFoundError
 
@@ -114,7 +115,7 @@ def _report_failure(running: asyncio.Task[None]) -> None:
 
 async def _connect(client: Client, config: WorkerConfig) -> None:
     try:
-        await client.open_session(timeout_ms=max(config.connect_timeout_ms, 1))
+        await open_session(client, config.connect_timeout_ms)
     except CoordError as error:
         if not is_worth_repeating(error):
             raise WorkerRefusedError(f"the cluster rejected this worker: {error}") from None

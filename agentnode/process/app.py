@@ -21,6 +21,7 @@ from agentnode.runners.loop import guarded
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
+from agentnode.worker.startup import open_session
 from agentnode.worker.worker import Worker
 from coord.client import Client
 from coord.client.transport.endpoints import VARIABLE
@@ -110,7 +111,7 @@ async def _connect(client: Client, config: WorkerConfig) -> None:
     """Open the session. It also shows the worker to others before the worker has claimed
     anything."""
     try:
-        await client.open_session(timeout_ms=max(config.connect_timeout_ms, 1))
+        await open_session(client, config.connect_timeout_ms)
     except CoordError as error:
         if is_worth_repeating(error):
             nodes = ",".join(client.endpoints)

@@ -35,6 +35,7 @@ class Offer:
         version: str = "",
     ) -> None:
         self.settled = asyncio.Event()  # the cluster has an offer, or takes none
+        self.trouble: CoordError | None = None  # why the last attempt failed
         self._workers = workers
         self._types = types
         self._labels = labels
@@ -81,6 +82,7 @@ class Offer:
             ) from error
         except CoordError as error:
             if is_worth_repeating(error):
+                self.trouble = error
                 return _RETRY_S
             if self._version:  # without the offer, it would continue runs of any version
                 raise WorkerRefusedError(f"the cluster rejected its version: {error}") from error

@@ -53,6 +53,7 @@ from agentnode.worker.mailbox_agents import declare_agents
 from agentnode.worker.offer import Offer
 from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
+from agentnode.worker.startup import RETRY_S, keeps_waiting
 from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
 from coord import clock
@@ -250,12 +251,16 @@ class Worker:
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
         """Wait until the cluster knows what this worker offers, before it claims anything."""
         limit_s = self._config.connect_timeout_ms / 1000
-        settled = self._offer.settled.wait()
-        await _first(offering, settled, self._stop.wait(), timeout_s=limit_s)
-        if offering.done():
-            offering.result()
-        if not self._offer.settled.is_set() and not self._stop.is_set():
-            raise ClusterUnreachableError("no node accepted the worker's registration")
+        while True:
+            await _first(offering, self._offer.settled.wait(), self._stop.wait(), timeout_s=limit_s)
+            if offering.done():
+                offering.result()
+            if self._offer.settled.is_set() or self._stop.is_set():
+                break
+            if not keeps_waiting(self._client, self._offer.trouble):
+                why = self._offer.trouble or "no response"
+                raise ClusterUnreachableError(f"no node accepted the worker's registration: {why}")
+            limit_s = max(limit_s, RETRY_S)
         if not self._types.tried.is_set():
             await _first(self._types.tried.wait(), self._stop.wait(), timeout_s=limit_s)
 
@@ -296,6 +301,8 @@ class Worker:
             async with asyncio.timeout(self._config.connect_timeout_ms / 1000):
                 await self._work.connected()
         except TimeoutError:
+            if keeps_waiting(self._client, self._trouble):
+                return  # the stream keeps connecting
             why = self._trouble or "no response"
             raise ClusterUnreachableError(f"no node of the cluster answers: {why}") from None
 

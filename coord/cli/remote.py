@@ -171,6 +171,8 @@ async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any
 
 def no_node_text(cli: Remote, error: UnavailableError) -> str:
     """Return the error message for endpoints at which no node is available."""
+    if error.reason == "DEADLINE":
+        return f"the cluster at {cli.endpoints} did not respond in time: {error}"
     return f"no node is available at {cli.endpoints}: {error}"
 
 

@@ -28,6 +28,7 @@ from coord.client.transport.errors import (
     BusyError,
     ClientClosedError,
     CoordError,
+    DeadlineError,
     DefiniteError,
     PermissionDeniedError,
     SessionExpiredError,
@@ -46,6 +47,7 @@ KEEP_ALIVE = ClientMethod(_SERVICE + "KeepAlive", pb.KeepAliveRequest, pb.KeepAl
 CLOSE_SESSION = ClientMethod(_SERVICE + "Close", pb.CloseSessionRequest, pb.CloseSessionResponse)
 
 WINDOW = 2_048  # sequences between the oldest one held and the newest; the cluster keeps 4096
+RENEWAL_RESERVE = 512  # further sequences, so that lease renewals never wait for other writes
 CLOSE_TIMEOUT_MS = 2_000
 TOO_MANY = "this client has too many calls in flight"
 
@@ -134,18 +136,18 @@ class Session:
         for event in tuple(self._watchers):
             event.set()
 
-    async def begin(self, deadline: Deadline, *, patient: bool = False) -> Ticket:
+    async def begin(self, deadline: Deadline, *, patient: bool = False, renewal: bool = False) -> Ticket:
         """Take the next sequence. `patient` ones belong to calls that the server may hold for long.
         They give up their claim to a remembered reply when they would hold up everybody else."""
-        while (ticket := self.try_begin(patient=patient)) is None:
+        while (ticket := self.try_begin(patient=patient, renewal=renewal)) is None:
             await self._wait_for_room(deadline)
         return ticket
 
-    def try_begin(self, *, patient: bool = False) -> Ticket | None:
+    def try_begin(self, *, patient: bool = False, renewal: bool = False) -> Ticket | None:
         """Take the next sequence at once, or return None if too many are held."""
         if self._next_sequence - self._lowest() >= WINDOW:
             self._give_up_patient()
-            if self._next_sequence - self._lowest() >= WINDOW:
+            if self._next_sequence - self._lowest() >= WINDOW + (RENEWAL_RESERVE if renewal else 0):
                 return None
         sequence = self._next_sequence
         self._next_sequence += 1
@@ -296,6 +298,9 @@ class SessionKeeper:
             return given_up(trouble, deadline)
         why = f": {trouble}" if trouble is not None else ""
         message = f"could not open a session within {deadline.timeout_ms} ms{why}"
+        is_slow = trouble is None or isinstance(trouble, DeadlineError)
+        if is_slow and self._caller.discovery.leader_responded(deadline.timeout_ms / 1_000):
+            return UnavailableError(f"{message}; the leader is busy", "DEADLINE", retryable=True)
         return UnavailableError(message, "UNREACHABLE", retryable=True)
 
     def _note_trouble(self, error: CoordError) -> None:
@@ -394,7 +399,8 @@ class SessionKeeper:
         return pb.KeepAliveRequest(session_id=session.session_id, report=report, load=self.load)
 
     async def _keep_alive(self, session: Session) -> None:
-        period_s = session.ttl_ms / 3_000
+        # On a busy cluster, opening the session may have used up much of its TTL.
+        period_s = session.renewed_at_s + session.ttl_ms / 3_000 - clock.now_s()
         self._reported = None
         if self._stuck:
             self._report_due.set()

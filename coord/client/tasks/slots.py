@@ -18,6 +18,7 @@ from collections.abc import Iterable
 
 from coord.records import dataclass
 
+MAX_STATED = 1_000  # the most credit that a node accepts: what one claim can take
 Key = tuple[str, int]  # a task, and the fencing token under which it is held
 
 
@@ -53,6 +54,11 @@ class Slots:
         """The number of tasks that have not lent their slot."""
         return len(self._in_use) - len(self._lent)
 
+    @property
+    def has_unstated(self) -> bool:
+        """True if there are free slots that the node does not know of."""
+        return self._free > 0
+
     def resize(self, total: int) -> bool:
         """Change the number of slots. Return whether a node may still fill removed ones."""
         change, self._total = total - self._total, total
@@ -62,7 +68,7 @@ class Slots:
     def state(self) -> int:
         """Count the free slots, and mark them as stated: the node is told about them, and may fill
         them."""
-        stated = max(0, self._free)
+        stated = max(0, min(self._free, MAX_STATED - self._stated))
         self._free -= stated
         self._stated += stated
         return stated

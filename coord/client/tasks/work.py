@@ -32,7 +32,7 @@ from coord.pb import common_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.output_pb2 import EmitItem, EmitRequest
 
-MAX_SLOTS: Final = 1_000
+MAX_SLOTS: Final = 10_000
 _STOP_TIMEOUT_S: Final = 2.0
 
 
@@ -286,9 +286,10 @@ class Work(HeldTasks):
         build: Callable[[common_pb2.RequestHeader], Req],
         deadline: Deadline,
     ) -> Rep:
-        with await session.begin(deadline) as ticket:
+        is_renewal = method.path == HEARTBEAT.path
+        with await session.begin(deadline, renewal=is_renewal) as ticket:
             request: Any = ticket.request(method, build)
-            if method.path == HEARTBEAT.path:
+            if is_renewal:
                 keys: set[Key] = set()
             else:
                 keys = {(item.task_id, item.fencing_token) for item in request.items}

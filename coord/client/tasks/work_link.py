@@ -44,7 +44,7 @@ from coord.records import dataclass
 # The number of sequences given to the node in advance, so that it need not wait before it claims
 # again.
 SEQUENCES: Final = 4
-MAX_HELD: Final = 4_096  # the number of leases that a node watches for one worker
+MAX_HELD: Final = 4_096  # leases in a hello; heartbeats report the loss of any others
 _FEW_SEQUENCES: Final = 1
 _RESTOCK_S: Final = 0.1
 # The time for which the link does not ask a node that stops again: it may still lead.
@@ -308,7 +308,7 @@ class WorkLink:
                 stream.drain()
         elif message.leader_address and not self._leaving:
             self._start(self._find_leader(stream, connection, message.leader_address))
-        if len(self._handed) <= _FEW_SEQUENCES:
+        if len(self._handed) <= _FEW_SEQUENCES or (message.assignments and self._slots.has_unstated):
             stream.write_soon()
 
     def _tell_of_leases(self, message: work_pb2.ServerMessage, session: Session) -> None:

@@ -78,11 +78,10 @@ class Discovery:
         """The address of the leader, as far as this client knows."""
         return self._leader
 
-    @property
-    def leader_responds(self) -> bool:
-        """True if a leader has responded lately. Calls that time out then mean that the cluster is
-        busy, not unreachable."""
-        since_s = clock.now_s() - _LATELY_S
+    def leader_responded(self, within_s: float = _LATELY_S) -> bool:
+        """Return whether a leader has responded lately. Calls that time out then mean that the
+        cluster is busy, not unreachable."""
+        since_s = clock.now_s() - min(within_s, _LATELY_S)
         return any(
             status.member.role == "leader" and self._connections[address].heard_at_s > since_s
             for address, status in self._statuses.items()

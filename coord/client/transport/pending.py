@@ -24,6 +24,7 @@ class Pending(Generic[Request, Result]):
         self.queue: dict[int, Request] = {}
         self._answers: dict[int, asyncio.Future[Result]] = {}
         self._deadlines: Deadlines[int] = Deadlines(self._time_is_over)
+        self._is_connected = False
 
     def __len__(self) -> int:
         """Return the number of requests without an answer."""
@@ -52,6 +53,7 @@ class Pending(Generic[Request, Result]):
     def answer(self, number: int, answer: Any, result: Result) -> None:
         """Settle a request with the answer that has come: with its `failure`, if it has one, or
         else with the result."""
+        self._is_connected = True
         waiting = self._answers.pop(number, None)
         if waiting is None or waiting.done():
             return
@@ -76,7 +78,10 @@ class Pending(Generic[Request, Result]):
         waiting = self._answers.get(number)
         if waiting is None or waiting.done():
             return
-        if number in self.queue:
+        if number in self.queue and self._is_connected:
+            message = "timed out behind earlier requests, before it was sent"
+            waiting.set_exception(UnavailableError(message, "DEADLINE", retryable=True))
+        elif number in self.queue:
             waiting.set_exception(never_sent())
         else:
             message = "timed out waiting for a response"

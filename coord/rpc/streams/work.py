@@ -44,7 +44,8 @@ from coord.runtime.lease_watch import Ending, LeaseWatch, Lost, Tell
 from coord.runtime.parts import Leadership
 
 PATH: Final = "/coord.v1.Work/Work"
-MAX_HELD: Final = 4_096  # leases that one stream watches
+MAX_HELD: Final = 4_096  # leases in a hello
+MAX_WATCHED: Final = 16_384  # leases that one stream watches
 MAX_OPEN_REQUESTS: Final = 64
 
 _BUSY_PAUSE_S: Final = 0.1
@@ -443,7 +444,7 @@ class _WorkerStream(Stream):
     # ---- leases
 
     def _watch(self, task_id: str, token: int) -> None:
-        if len(self._held) >= MAX_HELD:
+        if len(self._held) >= MAX_WATCHED:
             # Probably settled outside this stream. If not, a heartbeat will report the loss.
             self._unwatch(*next(iter(self._held)))
         self._held[task_id, token] = None

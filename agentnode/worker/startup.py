@@ -1,0 +1,45 @@
+"""A worker's first contact. It gives up on a cluster that is down, but waits for a busy one:
+exiting and restarting would only add to the load."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import structlog
+
+from agentnode.base.ports import CoordError, is_worth_repeating
+from coord.client import Client
+from coord.client.transport.retry import Deadline
+
+RETRY_S: Final = 0.5
+_BUSY_REASONS: Final = ("BUSY", "DEADLINE", "DEADLINE_EXCEEDED", "OUTCOME_UNKNOWN")
+
+
+async def open_session(client: Client, connect_timeout_ms: int) -> None:
+    """Open the worker's session. Raises CoordError."""
+    deadline = Deadline(max(connect_timeout_ms, 1))
+    timeout_ms: int | None = deadline.timeout_ms
+    while True:
+        try:
+            await client.open_session(timeout_ms=timeout_ms)
+        except CoordError as error:
+            if is_worth_repeating(error) and deadline.remaining_s > 2 * RETRY_S:
+                timeout_ms = deadline.remaining_ms - int(RETRY_S * 1_000)
+            elif keeps_waiting(client, error):
+                timeout_ms = None
+            else:
+                raise
+        else:
+            return
+        await asyncio.sleep(RETRY_S)
+
+
+def keeps_waiting(client: object, last_error: CoordError | None) -> bool:
+    """Return whether the cluster is only busy, and log that if so."""
+    if last_error is not None and last_error.reason not in _BUSY_REASONS:
+        return False
+    if not (isinstance(client, Client) and client._discovery.leader_responded()):
+        return False
+    structlog.get_logger("agentnode.worker").warning("the cluster is busy; still registering")
+    return True

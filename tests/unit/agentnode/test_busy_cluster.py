@@ -1,0 +1,103 @@
+"""Workers on a cluster that is slow to respond, and workers with very many slots."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from agentnode import ClusterUnreachableError, Registry, RegistryRunner, Worker, WorkerConfig
+from agentnode.worker.startup import open_session
+from coord.client import Client, HeartbeatItem, TaskSpec, TaskState, UnavailableError
+from tests.support.rpc import local_node
+from tests.support.virtual_time import MemoryPort, now_s, on_virtual_time
+
+pytestmark = on_virtual_time
+
+
+def slow_node(method: str, busy_s: float):
+    """Return a node that leaves calls of one method unanswered at first."""
+    until_s = now_s() + busy_s
+
+    async def delay(path, call) -> None:
+        if path.endswith(method):
+            await asyncio.sleep(until_s - now_s())
+
+    return local_node(wiring={"interceptors": [delay]})
+
+
+def worker_of(client: Client, handler, **settings) -> Worker:
+    registry = Registry()
+    registry.handler("job")(handler)
+    return Worker(client, RegistryRunner(registry), WorkerConfig(("q",), **settings))
+
+
+async def nothing(ctx) -> bytes:
+    return b""
+
+
+@pytest.mark.parametrize("method", ["/Open", "/SetWorker", "/Work"])
+async def test_a_worker_waits_for_a_busy_cluster_beyond_its_connect_timeout(method):
+    async with slow_node(method, 45) as node, Client(node.address) as client:
+        await open_session(client, 30_000)
+        worker = worker_of(client, nothing)
+        running = asyncio.create_task(worker.run())
+        task = await client.tasks.submit("q", type="job")
+        (done,) = await client.tasks.wait([task.task_id], timeout_ms=60_000)
+        worker.stop()
+        await running
+        assert done.state is TaskState.COMPLETED
+
+
+async def test_a_cluster_that_is_down_gets_the_whole_connect_timeout_and_no_more():
+    async with Client(MemoryPort().address) as client:
+        began_s = now_s()
+        with pytest.raises(UnavailableError, match="connect"):
+            await open_session(client, 30_000)
+        assert 29 <= now_s() - began_s <= 30.01
+        with pytest.raises(ClusterUnreachableError):
+            await worker_of(client, nothing).run()
+
+
+async def test_a_busy_leader_is_not_reported_as_unreachable():
+    async with slow_node("/Open", 45) as node, Client(node.address) as client:
+        with pytest.raises(UnavailableError, match="the leader is busy") as caught:
+            await client.kv.put("k", "v", timeout_ms=6_000)
+        assert (caught.value.reason, caught.value.definite) == ("DEADLINE", True)
+
+
+async def test_a_renewal_does_not_wait_for_the_clients_other_writes(monkeypatch):
+    monkeypatch.setattr("coord.client.session.WINDOW", 16)
+    async with slow_node("/Put", 3) as node, Client(node.address) as client:
+        await client.tasks.submit("q")
+        async with client.tasks.work(["q"]) as work:
+            task = await anext(work)
+            writes = asyncio.gather(*(client.kv.put("k", "v") for _ in range(20)))
+            await asyncio.wait({writes}, timeout=1)
+            item = HeartbeatItem(task.task_id, task.fencing_token)
+            (result,) = await work.heartbeat([item], timeout_ms=500)
+            assert result.error is None
+            await writes
+
+
+@pytest.mark.parametrize("slots", [1_050, pytest.param(10_000, marks=pytest.mark.long)])
+async def test_one_worker_fills_all_slots_and_keeps_their_leases(slots):
+    everybody, started = asyncio.Event(), []
+
+    async def job(ctx) -> bytes:
+        started.append(ctx.task_id)
+        if len(started) == slots:
+            everybody.set()
+        await asyncio.sleep(17)  # longer than a lease
+        return b""
+
+    async with local_node() as node, Client(node.address, slots=slots) as client:
+        tasks = await client.tasks.submit_many([TaskSpec("q", b"", type="job")] * slots)
+        worker = worker_of(client, job, slots=slots)
+        running = asyncio.create_task(worker.run())
+        await asyncio.wait_for(everybody.wait(), 1)
+        done = await client.tasks.wait([one.task_id for one in tasks], timeout_ms=60_000)
+        worker.stop()
+        await running
+    assert {one.state for one in done} == {TaskState.COMPLETED}
+    assert len(started) == slots
