@@ -7,8 +7,9 @@ however, and may leave it too few turns. A keeper, which is a separate process
 (`agentnode.worker.lease_keeper`), can therefore renew the leases too. With a keeper, this module
 sends only what handlers report; without one, it also renews the leases.
 
-One call renews everything. It goes out when a third of the oldest lease is over, or shortly after a
-handler has left a checkpoint. It carries the latest checkpoint and progress of every task.
+One call renews up to 1,000 leases, the most urgent first. It goes out when a third of the oldest
+lease is over, or shortly after a handler has left a checkpoint. It carries the latest checkpoint
+and progress of each task.
 
 The worker measures a lease on its monotonic clock, from the moment when it *sent* the call that
 renewed it. The cluster counts from the moment when it applied that call, which is later. So the
@@ -21,6 +22,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 import structlog
 
@@ -31,6 +33,7 @@ from agentnode.worker.lease_keeper_client import KeeperProcess
 
 # The size of the checkpoints in one call, well below the largest message that a node accepts.
 _MAX_CALL_BYTES = 2 * 1024 * 1024
+_MAX_CALL_ITEMS = 1_000
 # The time from one call to the next when the cluster does not answer.
 _RETRY_S = 0.25
 _MIN_TIMEOUT_MS = 250
@@ -122,7 +125,8 @@ class Heartbeats:
     async def _run(self) -> None:
         while True:
             await self._until_due()
-            await self._beat(list(self._held.values()))
+            held = sorted(self._held.values(), key=lambda one: self._due[one.key])
+            await self._beat(held[:_MAX_CALL_ITEMS])
 
     async def confirm(self, held: HeldTask) -> bool:
         """Send the heartbeat of this task now. Return whether the cluster says that this worker
@@ -131,6 +135,11 @@ class Heartbeats:
         If so, what the handler had reported is durable. False means that the lease is lost, or that
         nobody has answered."""
         return await self._beat([held]) and not held.lost
+
+    async def confirm_claim(self, held: HeldTask) -> bool:
+        """Like `confirm`, before the handler starts. There are no checkpoints to keep in order, so
+        many late claims share a request instead of delaying the renewals one by one."""
+        return await self._beat([held], in_order=False) and not held.lost
 
     def _schedule(self, held: HeldTask, renewed_at: float) -> None:
         """Plan the next heartbeat and the end of the lease after a renewal sent at that time."""
@@ -181,9 +190,9 @@ class Heartbeats:
     def _next_due(self) -> float:
         return max(min(self._due.values(), default=math.inf), self._retry_at)
 
-    async def _beat(self, candidates: Sequence[HeldTask]) -> bool:
+    async def _beat(self, candidates: Sequence[HeldTask], *, in_order: bool = True) -> bool:
         """Send one call at a time, so that an older checkpoint never overtakes a newer one."""
-        async with self._sending:
+        async with self._sending if in_order else nullcontext():
             held = [task for task in candidates if task.key in self._held]
             if not held:
                 return False

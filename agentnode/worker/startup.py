@@ -13,7 +13,7 @@ from coord.client import Client
 from coord.client.transport.retry import Deadline
 
 RETRY_S: Final = 0.5
-_BUSY_REASONS: Final = ("BUSY", "DEADLINE", "DEADLINE_EXCEEDED", "OUTCOME_UNKNOWN")
+_BUSY_REASONS: Final = ("BUSY", "DEADLINE", "DEADLINE_EXCEEDED", "OUTCOME_UNKNOWN", "UNREACHABLE")
 
 
 async def open_session(client: Client, connect_timeout_ms: int) -> None:

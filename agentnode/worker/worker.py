@@ -460,7 +460,7 @@ class Worker:
         lease, as in a failover."""
         if held.lost:
             return False
-        return not is_late(held) or await self._heartbeats.confirm(held)
+        return not is_late(held) or await self._heartbeats.confirm_claim(held)
 
     def _start(self, held: HeldTask, services: ContextServices) -> asyncio.Task[Outcome]:
         handler = asyncio.create_task(self._runner.run(held, services))

@@ -28,7 +28,6 @@ from coord.client.transport.errors import (
     BusyError,
     ClientClosedError,
     CoordError,
-    DeadlineError,
     DefiniteError,
     PermissionDeniedError,
     SessionExpiredError,
@@ -136,7 +135,9 @@ class Session:
         for event in tuple(self._watchers):
             event.set()
 
-    async def begin(self, deadline: Deadline, *, patient: bool = False, renewal: bool = False) -> Ticket:
+    async def begin(
+        self, deadline: Deadline, *, patient: bool = False, renewal: bool = False
+    ) -> Ticket:
         """Take the next sequence. `patient` ones belong to calls that the server may hold for long.
         They give up their claim to a remembered reply when they would hold up everybody else."""
         while (ticket := self.try_begin(patient=patient, renewal=renewal)) is None:
@@ -294,13 +295,14 @@ class SessionKeeper:
         """Return a definite error: nothing that needs the session was sent, whatever became of
         opening it."""
         trouble = self._trouble
+        message = f"could not open a session within {deadline.timeout_ms} ms"
+        # An unreachable node is not the cause if the leader responds.
+        is_slow = trouble is None or trouble.reason in ("DEADLINE_EXCEEDED", "UNREACHABLE")
+        if is_slow and self._caller.discovery.leader_responded(deadline.timeout_ms / 1_000):
+            return UnavailableError(f"{message}: the leader is busy", "DEADLINE", retryable=True)
         if isinstance(trouble, DefiniteError):
             return given_up(trouble, deadline)
-        why = f": {trouble}" if trouble is not None else ""
-        message = f"could not open a session within {deadline.timeout_ms} ms{why}"
-        is_slow = trouble is None or isinstance(trouble, DeadlineError)
-        if is_slow and self._caller.discovery.leader_responded(deadline.timeout_ms / 1_000):
-            return UnavailableError(f"{message}; the leader is busy", "DEADLINE", retryable=True)
+        message += f": {trouble}" if trouble is not None else ""
         return UnavailableError(message, "UNREACHABLE", retryable=True)
 
     def _note_trouble(self, error: CoordError) -> None:

@@ -37,11 +37,6 @@ class FairQueue(Generic[T]):
                 self._begin(line)
         self.count += 1
 
-    def extend(self, things: Iterable[T]) -> None:
-        """Add items, each behind all others of its owner."""
-        for thing in things:
-            self.append(thing)
-
     def put_back(self, things: Iterable[T]) -> None:
         """Put back the items that were taken last, given in the order in which they were taken.
         They are the next items again."""

@@ -5,6 +5,10 @@ everything that waits becomes one entry. A single request is proposed at once, a
 in large entries, and no timer is involved. The exceptions are requests that may be held back
 (heartbeats and keep-alives): they go with the next entry, or when their hold time is over.
 
+Renewals of leases and sessions have their own queue and go first. If they waited behind other work,
+overload would expire leases, and the repeated tasks would add to it. While other requests wait,
+renewals get half of each entry, so a flood of them cannot stop everything else.
+
 A request ends in one of these ways, and its caller gets:
 - the reply, if its entry was applied;
 - a definite error, if replication refused it at once or the caller gave up while it was queued;
@@ -46,7 +50,7 @@ _NO_IDENTITY = RequestId(0, 0, 0)
 
 @dataclass(frozen=True, slots=True)
 class ProposerLimits:
-    """The limits of the proposer. `max_waiting` and `max_waiting_bytes` bound the queue; beyond
+    """The limits of the proposer. `max_waiting` and `max_waiting_bytes` bound each queue; beyond
     them callers get BUSY. The `max_entry_*` limits bound one log entry, in requests, in bytes and
     in the estimated time to apply it; an entry always holds at least one request. `pipeline` is the
     number of entries in flight.
@@ -63,10 +67,40 @@ class ProposerLimits:
     retry_after_ms: int = 100
 
 
+class _Lane:
+    """A queue of requests, with its capacity."""
+
+    def __init__(self, max_requests: int, max_bytes: int) -> None:
+        self.queue: FairQueue[_Pending] = FairQueue(_owner_of)
+        self._requests = Shares(max_requests)
+        self._bytes = Shares(max_bytes)
+
+    def try_reserve(self, owner: str, size: int) -> bool:
+        """Reserve capacity for one more request. Return whether there was enough."""
+        if not self._requests.try_take(owner, 1):
+            return False
+        if self._bytes.try_take(owner, size):
+            return True
+        self._requests.give_back(owner, 1)
+        return False
+
+    def pop(self) -> _Pending:
+        pending = self.queue.pop()
+        self._requests.give_back(pending.owner, 1)
+        self._bytes.give_back(pending.owner, pending.size)
+        return pending
+
+    def put_back(self, requests: list[_Pending]) -> None:
+        self.queue.put_back(requests)
+        for pending in requests:
+            self._requests.take(pending.owner, 1)
+            self._bytes.take(pending.owner, pending.size)
+
+
 class _Pending:
     """A request that is not applied yet."""
 
-    __slots__ = ("cost_us", "done", "expires_at", "item", "owner", "request", "size")
+    __slots__ = ("cost_us", "done", "expires_at", "item", "lane", "owner", "request", "size")
 
     def __init__(
         self,
@@ -76,7 +110,9 @@ class _Pending:
         done: Outcome[Any],
         owner: str,
         cost_us: int,
+        lane: _Lane,
     ) -> None:
+        self.lane = lane
         self.owner = owner
         self.item = item
         self.request = request
@@ -119,13 +155,15 @@ class Proposer(Generic[OutcomeT]):
         self._limits = limits or ProposerLimits()
         self._scheduler = scheduler
         self._new_outcome = scheduler.create_future
-        self._waiting: FairQueue[_Pending] = FairQueue(_owner_of)
+        self._lanes = self._renewal_lane, self._work_lane = [
+            _Lane(self._limits.max_waiting, self._limits.max_waiting_bytes) for _ in range(2)
+        ]
+        self._renewals, self._waiting = self._renewal_lane.queue, self._work_lane.queue
         self._held: list[_Pending] = []
-        self._requests = Shares(self._limits.max_waiting)
-        self._bytes = Shares(self._limits.max_waiting_bytes)
         # A caller that gets its reply continues in the next turn of the loop, so their number per
         # turn is limited.
         self._telling: SlicedCalls[_Told] = SlicedCalls(scheduler.call_soon, _tell, _TOLD_A_TURN)
+        self._is_work_due = False  # the next request did not fit behind the last entry's renewals
         self._in_flight = 0
         self.proposed = 0  # entries so far
         self._last_applied = 0  # counted like `proposed`
@@ -139,7 +177,7 @@ class Proposer(Generic[OutcomeT]):
     @property
     def waiting(self) -> int:
         """The number of requests that are not in an entry yet."""
-        return len(self._waiting) + len(self._held)
+        return self._waiting.count + self._renewals.count + len(self._held)
 
     @property
     def in_flight(self) -> int:
@@ -166,6 +204,7 @@ class Proposer(Generic[OutcomeT]):
         expires_at: float = float("inf"),
         hold_ms: int = 0,
         cost_us: int = _REQUEST_COST_US,
+        is_renewal: bool = False,
     ) -> OutcomeT:
         """Queue one request and return its outcome, which will be the reply. Cancelling the outcome
         before the request is logged drops the request.
@@ -180,7 +219,8 @@ class Proposer(Generic[OutcomeT]):
         if self._replicator.growth_block_reason is not None and REGISTRY.grows_by(command):
             raise errors.log_too_large()
         size = len(raw) + _REQUEST_OVERHEAD_BYTES
-        if not self._has_room(owner, size):
+        lane = self._renewal_lane if is_renewal else self._work_lane
+        if not lane.try_reserve(owner, size):
             raise errors.busy(limits.retry_after_ms)
         done = self._new_outcome()
         identity = request_id or _NO_IDENTITY
@@ -194,12 +234,12 @@ class Proposer(Generic[OutcomeT]):
         )
         item = NamespacedItem(*plain, namespace=namespace) if namespace else plain
         request = Request(command, request_id, principal, namespace)
-        pending = _Pending(item, request, expires_at, done, owner, cost_us)
+        pending = _Pending(item, request, expires_at, done, owner, cost_us, lane)
         if hold_ms > 0:
             self._held.append(pending)
             self._schedule_held(hold_ms)
         else:
-            self._waiting.append(pending)
+            lane.queue.append(pending)
             self._schedule_flush()
         return done
 
@@ -213,28 +253,10 @@ class Proposer(Generic[OutcomeT]):
         """End every request that is not in an entry yet with `error`, which must be definite."""
         self._empty_wanted = False
         self._take_held()
-        while self._waiting:
-            pending = self._waiting.pop()
-            self._discount(pending)
-            self._telling.add((pending, error))
+        for lane in self._lanes:
+            while lane.queue:
+                self._telling.add((lane.pop(), error))
         self._cancel_retry()
-
-    def _has_room(self, owner: str, size: int) -> bool:
-        """Reserve room for one more request. Return whether there was room."""
-        if not self._requests.try_take(owner, 1):
-            return False
-        if self._bytes.try_take(owner, size):
-            return True
-        self._requests.give_back(owner, 1)
-        return False
-
-    def _count(self, pending: _Pending) -> None:
-        self._requests.take(pending.owner, 1)
-        self._bytes.take(pending.owner, pending.size)
-
-    def _discount(self, pending: _Pending) -> None:
-        self._requests.give_back(pending.owner, 1)
-        self._bytes.give_back(pending.owner, pending.size)
 
     # ---- gathering
 
@@ -262,7 +284,8 @@ class Proposer(Generic[OutcomeT]):
         if self._hold_timer is not None:
             self._hold_timer.cancel()
             self._hold_timer = None
-        self._waiting.extend(self._held)
+        for pending in self._held:
+            pending.lane.queue.append(pending)
         self._held.clear()
 
     def _gather(self) -> list[_Pending]:
@@ -271,15 +294,22 @@ class Proposer(Generic[OutcomeT]):
         limits, now = self._limits, self._scheduler.time()
         requests: list[_Pending] = []
         size = cost_us = 0
-        while self._waiting.count and len(requests) < limits.max_entry_requests:
-            pending = self._waiting.first()
+        while len(requests) < limits.max_entry_requests:
+            if self._renewals.count and (
+                not self._waiting.count or self._is_renewals_turn(requests, size, cost_us)
+            ):
+                lane = self._renewal_lane
+            elif self._waiting.count:
+                lane = self._work_lane
+            else:
+                break
+            pending = lane.queue.first()
             if requests and (
                 size + pending.size > limits.max_entry_bytes
                 or cost_us + pending.cost_us > limits.max_entry_cost_us
             ):
                 break
-            self._waiting.pop()
-            self._discount(pending)
+            lane.pop()
             if pending.done.done():
                 continue
             if pending.expires_at <= now:
@@ -288,19 +318,35 @@ class Proposer(Generic[OutcomeT]):
             requests.append(pending)
             size += pending.size
             cost_us += pending.cost_us
+        self._is_work_due = bool(
+            self._waiting.count
+            and requests
+            and requests[0].lane is requests[-1].lane is self._renewal_lane
+        )
         return requests
+
+    def _is_renewals_turn(self, requests: list[_Pending], size: int, cost_us: int) -> bool:
+        """Return whether a renewal precedes other waiting work in the entry gathered so far."""
+        if not requests:
+            return not self._is_work_due
+        limits = self._limits
+        return (
+            2 * len(requests) < limits.max_entry_requests
+            and 2 * size < limits.max_entry_bytes
+            and 2 * cost_us < limits.max_entry_cost_us
+        )
 
     # ---- proposing
 
     def _flush(self) -> None:
         self._flush_scheduled = False
-        if self._held and (self._waiting.count or self._empty_wanted):
+        if self._held and (self._waiting.count or self._renewals.count or self._empty_wanted):
             self._take_held()
         if self._in_flight >= self._limits.pipeline:
             self._look_for_block()
             return
         while (
-            self._waiting.count or self._empty_wanted
+            self._waiting.count or self._renewals.count or self._empty_wanted
         ) and self._in_flight < self._limits.pipeline:
             requests = self._gather()
             if not requests and not self._empty_wanted:
@@ -314,12 +360,12 @@ class Proposer(Generic[OutcomeT]):
         that nobody can store, and the callers behind them should learn that soon, not only at their
         deadline. Nothing else triggers this check then, so a timer repeats it."""
         self._refuse_if_blocked()
-        if self._waiting and self._block_timer is None:
+        if (self._waiting or self._renewals) and self._block_timer is None:
             self._block_timer = self._call_later(_LOOK_FOR_BLOCK_S, self._look_again)
 
     def _look_again(self) -> None:
         self._block_timer = None
-        if self._waiting and self._in_flight >= self._limits.pipeline:
+        if (self._waiting or self._renewals) and self._in_flight >= self._limits.pipeline:
             self._look_for_block()
 
     def _refuse_if_blocked(self) -> None:
@@ -352,9 +398,8 @@ class Proposer(Generic[OutcomeT]):
         return True
 
     def _put_back(self, requests: list[_Pending], retry_after_ms: int) -> None:
-        self._waiting.put_back(requests)
-        for pending in requests:
-            self._count(pending)
+        for lane in self._lanes:
+            lane.put_back([pending for pending in requests if pending.lane is lane])
         self._cancel_retry()
         self._retry_timer = self._call_later(retry_after_ms / 1000, self._retry)
 
@@ -372,7 +417,7 @@ class Proposer(Generic[OutcomeT]):
 
     def _on_outcome(self, number: int, requests: list[_Pending], outcome: Outcome[object]) -> None:
         self._in_flight -= 1
-        if self._waiting.count or self._empty_wanted:
+        if self._waiting.count or self._renewals.count or self._empty_wanted:
             self._schedule_flush()
         if outcome.cancelled():
             self._fail(requests, OutcomeUnknownError("the proposal was abandoned"))

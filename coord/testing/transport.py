@@ -192,6 +192,10 @@ class InMemoryChannel:
             serving.cancel()
         self._open.clear()
 
+    def get_state(self) -> grpc.ChannelConnectivity:
+        """See `grpc.aio.Channel.get_state`."""
+        return grpc.ChannelConnectivity.IDLE if self._is_cut else grpc.ChannelConnectivity.READY
+
     async def close(self, grace: float | None = None) -> None:
         """End all calls, after the grace if there is one."""
         if grace and self._open:

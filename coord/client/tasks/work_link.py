@@ -308,7 +308,9 @@ class WorkLink:
                 stream.drain()
         elif message.leader_address and not self._leaving:
             self._start(self._find_leader(stream, connection, message.leader_address))
-        if len(self._handed) <= _FEW_SEQUENCES or (message.assignments and self._slots.has_unstated):
+        if len(self._handed) <= _FEW_SEQUENCES or (
+            message.assignments and self._slots.has_unstated
+        ):
             stream.write_soon()
 
     def _tell_of_leases(self, message: work_pb2.ServerMessage, session: Session) -> None:

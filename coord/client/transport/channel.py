@@ -97,6 +97,12 @@ class Connection:
         self._refused = False
         self._closing: set[asyncio.Task[None]] = set()
 
+    @property
+    def is_connected(self) -> bool:
+        """True after a handshake, which gRPC completes even if the node's event loop is busy."""
+        channel = self._channel
+        return channel is not None and channel.get_state() is grpc.ChannelConnectivity.READY
+
     async def call(
         self,
         method: ClientMethod[Req, Rep],

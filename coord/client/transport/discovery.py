@@ -194,6 +194,14 @@ class Discovery:
         for round_number in range(MAX_ROUNDS):
             self._refresh_again = False
             await self._probe_all()
+            busy = self._busy_leader()
+            # If it has just failed, the others may not have noticed yet that it hangs.
+            if busy is not None and (round_number or not busy.failures):
+                self._current = busy.address
+                busy.patience.probed(PROBE_WAIT_S)
+                self._looked.set()
+                await asyncio.wait({self._probes[busy.address]}, timeout=PROBE_WAIT_S)
+            self._looked.set()
             if self._leader is not None and not self._refresh_again:
                 return
             pause_s = min(REFRESH_PAUSE_S * (1 + round_number), REFRESH_PAUSE_MAX_S)
@@ -215,7 +223,22 @@ class Discovery:
             await self._learn_members()
         if probes:
             await asyncio.wait(probes, timeout=began_s + PROBE_WAIT_S - clock.now_s())
-        self._looked.set()
+
+    def _busy_leader(self) -> Connection | None:
+        """Return the leader, if other nodes name it and it is connected, but its probe is late.
+        Calls through a follower would join the same queue as that probe, and lengthen it."""
+        late = [address for address, probe in self._probes.items() if not probe.done()]
+        named = {one.leader for address, one in self._statuses.items() if address not in late}
+        if self._leader is not None or len(named) != 1 or "" in named:
+            return None
+        found = [address for address, node_id in self._node_ids.items() if node_id in named]
+        found = found or [a for a in late if a not in self._node_ids and a not in self._clusters]
+        if len(found) != 1 or found[0] not in late:
+            return None
+        earlier, connection = self._statuses.get(found[0]), self._connections[found[0]]
+        if earlier is not None and earlier.member.role == "leader":
+            return None  # it fell silent on this connection, so it may be paused
+        return connection if connection.is_connected else None
 
     def _wait_left_s(self, began_s: float) -> float:
         """Return how much longer to wait for the leader's response. If even the fastest node is

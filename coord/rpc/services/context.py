@@ -17,10 +17,14 @@ from coord.channels import INSECURE, PortCertificates
 from coord.codec.commands import has_compressed, message_in, request_in
 from coord.codec.errors import CodecError, TooManyPartsError
 from coord.codec.kinds import ETCD_KINDS, KIND_LEVEL
+from coord.codec.kv import LeaseKind
+from coord.codec.locks import LockKind
 from coord.codec.lookup import StateLookup
 from coord.codec.replies import ReplyEncoder
 from coord.codec.row import Kind
+from coord.codec.sessions import SessionKind
 from coord.codec.shape import SCANNED_BYTES, check_bytes
+from coord.codec.tasks.commands import TaskKind
 from coord.codec.validate import validate, validate_request_id
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
@@ -70,6 +74,9 @@ T = TypeVar("T")
 
 # The part of the caller's deadline that a long poll leaves, so that its response arrives in time.
 _ANSWER_MARGIN_S = 0.05
+_RENEWALS: Final = frozenset(
+    {SessionKind.KEEP_ALIVE, TaskKind.HEARTBEAT_TASKS, LockKind.REFRESH_LOCK, LeaseKind.RENEW_LEASE}
+)
 _NAMESPACES: Final = 5  # the feature level that requests with a namespace need
 MAX_PARKED: Final = 65_536  # calls on this node that wait for an event; one user has half
 _PARKED_RETRY_MS: Final = 1_000
@@ -206,6 +213,7 @@ class Backend:
             owner=call.owner,
             expires_at=call.expires_at,
             hold_ms=hold_ms,
+            is_renewal=kind in _RENEWALS,
             cost_us=cost_us(state, command, len(raw), namespace=namespace),
         )
         for one in expected:

@@ -28,11 +28,11 @@ def slow_node(method: str, busy_s: float):
 
 def worker_of(client: Client, handler, **settings) -> Worker:
     registry = Registry()
-    registry.handler("job")(handler)
+    registry.task("job")(handler)
     return Worker(client, RegistryRunner(registry), WorkerConfig(("q",), **settings))
 
 
-async def nothing(ctx) -> bytes:
+async def nothing(payload) -> bytes:
     return b""
 
 
@@ -84,7 +84,7 @@ async def test_a_renewal_does_not_wait_for_the_clients_other_writes(monkeypatch)
 async def test_one_worker_fills_all_slots_and_keeps_their_leases(slots):
     everybody, started = asyncio.Event(), []
 
-    async def job(ctx) -> bytes:
+    async def job(payload, ctx) -> bytes:
         started.append(ctx.task_id)
         if len(started) == slots:
             everybody.set()

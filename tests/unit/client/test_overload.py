@@ -79,10 +79,11 @@ async def test_slow_nodes_get_one_probe_each_and_the_leader_is_found():
         assert [node.count(NODE_STATUS) for node in nodes] == [1, 1, 1]
 
 
-async def test_a_lone_call_waits_for_a_slow_leader_instead_of_being_forwarded():
+@pytest.mark.parametrize("follower_s", [0, 1.2])
+async def test_a_lone_call_waits_for_a_slow_leader_instead_of_being_forwarded(follower_s):
     async with fake_cluster(2) as (leader, other), client_of([other, leader]) as client:
         delay_probes(leader, lambda: asyncio.sleep(2))
-        delay_probes(other, lambda: asyncio.sleep(1.2))
+        delay_probes(other, lambda: asyncio.sleep(follower_s))
         leader.next_calls(RANGE, after(7))
         await client.kv.get("k")
         assert (leader.count(RANGE), other.count(RANGE), connections(leader)) == (1, 0, 1)

@@ -402,6 +402,33 @@ async def test_bytes_are_shared_as_requests_are() -> None:
     large("other")
 
 
+@pytest.mark.parametrize("hold_ms", [0, 1_000])
+async def test_a_renewal_passes_a_full_queue(hold_ms: int) -> None:
+    _, replicator, submit = make(max_waiting=100, max_entry_requests=4)
+    for _ in range(100):
+        submit()
+    with pytest.raises(CallError, match="too many requests"):
+        submit()
+    renewal = submit(is_renewal=True, hold_ms=hold_ms)
+    await turn()
+    replicator.apply(0)
+    await turn()
+    assert renewal.done()
+
+
+@pytest.mark.parametrize(("cost_us", "entries"), [(10, 1), (40_000, 2)])
+async def test_a_flood_of_renewals_does_not_starve_other_work(cost_us: int, entries: int) -> None:
+    _, replicator, submit = make(max_entry_requests=4)
+    for _ in range(100):
+        submit(is_renewal=True)
+    work = submit(cost_us=cost_us)
+    for number in range(entries):
+        await turn()
+        replicator.apply(number)
+    await turn()
+    assert work.done()
+
+
 async def test_others_do_not_wait_behind_a_flood() -> None:
     _, replicator, submit = make(max_entry_requests=64)
     submit()

@@ -42,7 +42,8 @@ def test_the_node_itself_takes_all_there_is() -> None:
 
 def test_owners_take_turns() -> None:
     queue: FairQueue[tuple[str, int]] = FairQueue(lambda thing: thing[0])
-    queue.extend(("flood", n) for n in range(10_000))
+    for n in range(10_000):
+        queue.append(("flood", n))
     queue.append(("other", 0))
     taken = [queue.pop() for _ in range(TURN + 1)]
     assert taken[-1] == ("other", 0)
