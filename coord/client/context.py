@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import field
 
 from coord.client.durations import Duration, to_ms
 from coord.client.session import SessionKeeper, Writer
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.forks import check_same_process
+from coord.client.transport.long_polls import LongPolls
 from coord.client.transport.retry import Caller, Deadline
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
@@ -27,6 +29,10 @@ class ClientContext:
     name: str = ""
     closed: bool = False
     made_after_forks: int = 0
+    polls: LongPolls = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.polls = LongPolls(self.caller)
 
     def deadline(self, timeout_ms: Duration | None, *, wait_ms: int = 0) -> Deadline:
         """Return the deadline of a call that starts now. Raises ClientClosedError when the call

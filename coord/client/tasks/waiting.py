@@ -152,22 +152,21 @@ class Ends:
         """Return those of the tasks that have ended, once there are any."""
         if pause_s:
             await asyncio.sleep(pause_s)
+        core = self._core
+        timeout_ms = core.timeout_or_default(self._timeout_ms)
         while True:
-            left_ms = clock.poll_ms() if self._deadline is None else self._deadline.remaining_ms
+            core.check_usable()
             request = pb.WaitTasksRequest(
                 task_ids=task_ids,
-                wait_ms=max(0, min(clock.poll_ms(), left_ms)),
                 omit_payload=self._omit_payload,
                 until_any=True,
                 accept_pointers=True,
             )
-            reply = await self._core.read(
-                _method(task_ids), request, self._timeout_ms, wait_ms=request.wait_ms
-            )
+            reply = await core.polls.poll(_method(task_ids), request, self._deadline, timeout_ms)
             _check_known(reply)
             if ended := [task for task in map(task_from, reply.tasks) if task.finished]:
                 return ended
-            if left_ms <= 0:
+            if not request.wait_ms:
                 more = f" and {len(task_ids) - 1} more" if len(task_ids) > 1 else ""
                 message = f"timed out waiting for tasks to finish: {min(task_ids)}{more}"
                 raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
