@@ -300,7 +300,7 @@ async def test_keys_that_do_not_fit_in_one_answer_are_read_at_one_revision(clien
     assert [kv.key for kv in found] == [b"k/%02d" % n for n in range(20)]
     some = await client.kv.range("k/", "k0", limit=15)
     assert (len(some.kvs), some.more, some.count) == (15, True, 20)
-    revision = found[-1].mod_revision
+    revision = max(kv.mod_revision for kv in found)  # concurrent puts have no order
     await client.kv.delete("k/07")
     assert len(await client.kv.get_prefix("k/", revision=revision)) == 20
     assert len(await client.kv.get_prefix("k/")) == 19
