@@ -118,7 +118,7 @@ class Blobs:
         request = pb.ListBlobsRequest(
             prefix=prefix, task_id=task_id, workflow_id=workflow_id, owned=owned
         )
-        pager = Pager(self._core, timeout_ms, limit)
+        pager = Pager(self._core, timeout_ms, limit, per_page=True)
         return await pager.collect(LIST_BLOBS, request, "blobs", _info, more="next", after="next")
 
     async def delete(

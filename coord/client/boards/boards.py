@@ -158,7 +158,7 @@ class Boards:
         """Return the named boards with a prefix, sorted by name, starting after the name `after`
         and up to `limit` (default: all)."""
         request = pb.ListBoardsRequest(prefix=prefix, after=after)
-        pager = Pager(self._core, timeout_ms, limit)
+        pager = Pager(self._core, timeout_ms, limit, per_page=True)
         return [
             BoardInfo(one.name, one.keys, one.size, one.written_unix_ms)
             async for reply in pager.pages(LIST_BOARDS, request, "boards", after="name")

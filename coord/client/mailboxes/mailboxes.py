@@ -266,7 +266,7 @@ class Mailboxes:
         """Return the mailboxes whose names start with `prefix` and come after `after`,
         sorted by name."""
         request = pb.ListMailboxesRequest(prefix=prefix, after_name=after)
-        pager = Pager(self._core, timeout_ms, limit, stale)
+        pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
         return [
             MailboxInfo(
                 one.name,

@@ -145,7 +145,7 @@ class Schedules:
         """Return the schedules whose names start with `prefix`, in order, each with its next due
         time. For the next page of a `limit`, pass the last name as `after`."""
         request = pb.ListSchedulesRequest(prefix=prefix, after=after)
-        pager = Pager(self._core, timeout_ms, limit, stale)
+        pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
         return await pager.collect(
             LIST_SCHEDULES, request, "schedules", _schedule_from, after="name"
         )

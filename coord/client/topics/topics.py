@@ -371,7 +371,10 @@ class Topics:
             omit_values=omit_values,
             accept_pointers=True,
         )
-        pager, method = Pager(self._core, timeout_ms, limit), methods.LIST_DEAD_LETTERS
+        pager, method = (
+            Pager(self._core, timeout_ms, limit, per_page=True),
+            methods.LIST_DEAD_LETTERS,
+        )
         async for reply in pager.pages(
             method, request, "dead_letters", after_offset="message.offset"
         ):

@@ -144,3 +144,17 @@ async def test_a_command_says_when_its_listing_is_cut(cluster: LocalCluster, cap
         assert "showing the first 3;" in note
         if cursor := re.search("use (.*) to see more", note):
             assert await run(f"{line} {cursor[1]}", 100) == (whole[3:], False, "")
+
+
+@pytest.mark.filterwarnings("ignore::coord.workflow.problems.DefinitionWarning")
+async def test_some_listings_apply_a_given_timeout_to_each_page(cluster: LocalCluster, monkeypatch):
+    client, ask = cluster.client, ClientContext.ask
+    await fill(client)
+
+    async def slowly(core, *args):
+        await asyncio.sleep(0.6)
+        return await ask(core, *args)
+
+    monkeypatch.setattr(ClientContext, "ask", slowly)
+    for part in client.mailboxes, client.schedules, client.blobs, client.boards, client.topics:
+        assert len(await part.list(timeout_ms=1_000)) >= 3
