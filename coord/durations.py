@@ -29,7 +29,7 @@ def to_ms(value: Duration | None) -> int | None:
     """Return a duration in milliseconds. Any other type passes through, for the caller to validate.
 
     A `timedelta` is rounded up, because 0 often means "the default" or "no limit"."""
-    return -(-value // _MILLISECOND) if isinstance(value, timedelta) else value
+    return -(value // -_MILLISECOND) if isinstance(value, timedelta) else value
 
 
 def to_seconds(value: float | timedelta) -> float:

@@ -22,6 +22,7 @@ DURATIONS = [
 def test_a_short_duration_does_not_become_the_default():
     assert to_ms(timedelta(microseconds=1)) == 1
     assert to_ms(timedelta()) == 0
+    assert to_ms(timedelta.max) == 86_400_000 * 10**9
     assert to_ms(-MINUTE) == -60_000
 
 
