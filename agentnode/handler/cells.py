@@ -6,20 +6,26 @@ import functools
 import inspect
 import sys
 from collections.abc import Hashable
+from types import FrameType
 from typing import Any
 
 
 def current_cell() -> object | None:
     """Return an object that identifies the running cell or REPL statement, or None during an
     import. A script is a single cell."""
-    frame = inspect.currentframe()
-    while frame is not None and not frame.f_code.co_name.startswith(("<module>", "<cell")):
-        frame = frame.f_back
+    frame = _top_level_frame()
     if frame is None or frame.f_globals.get("__name__") != "__main__":
         return None
     shell = ipython_shell()
     # IPython compiles each statement of a cell separately.
     return frame.f_code if shell is None else _runs_of(shell).current
+
+
+def _top_level_frame() -> FrameType | None:
+    frame = inspect.currentframe()
+    while frame is not None and not frame.f_code.co_name.startswith(("<module>", "<cell")):
+        frame = frame.f_back
+    return frame
 
 
 def ipython_shell() -> Any:
@@ -44,6 +50,13 @@ class Declarations:
 
     def __init__(self) -> None:
         self._made: dict[tuple[str, Hashable], tuple[object | None, str]] = {}
+        frame = _top_level_frame()
+        self._spec = None if frame is None else frame.f_globals.get("__spec__")
+
+    def is_reload_of(self, earlier: Declarations) -> bool:
+        """Return whether the module that created `earlier` has created these in another import."""
+        new, old = self._spec, earlier._spec
+        return new is not None and old is not None and new is not old and new.name == old.name
 
     def is_taken(self, kind: str, name: Hashable) -> bool:
         """Return whether declaring this name now would be a duplicate rather than a replacement."""

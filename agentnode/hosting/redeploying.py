@@ -120,11 +120,12 @@ class _Workers:
 
 
 def _supersedes(new: Registry, old: Registry) -> bool:
-    """Return whether a cell with `agent = Agent()` was run again. The tasks of the new agent would
-    otherwise run the old code."""
+    """Return whether a cell with `agent = Agent()` was run again, or such a module was reloaded.
+    The tasks of the new agent would otherwise run the old code."""
+    is_reloaded = new._declarations.is_reload_of(old._declarations)
     return new.version == old.version and any(
         (other := old.find(one.name, "")) is not None
         and other.queue == one.queue
-        and not old._declarations.is_taken("task", other.name)
+        and (is_reloaded or not old._declarations.is_taken("task", other.name))
         for one in new
     )

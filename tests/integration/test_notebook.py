@@ -132,3 +132,14 @@ async def test_redefined_classes_and_agents(cell):
     for value in (2, 3):
         code = "agent = Agent()\n" + ANSWER.format(value) + "await call(answer)"
         assert await cell(code) == str(value)
+
+
+@pytest.mark.long
+async def test_the_worker_follows_a_reloaded_module(cell, tmp_path):
+    module, source = tmp_path / "shop.py", "from agentnode import Agent\nagent = Agent()\n" + ANSWER
+    module.write_text(source.format(1))
+    await cell("import importlib, shop\nawait worker.aclose()")
+    await cell("await worker.enter_async_context(shop.agent.serve())")
+    assert await cell("await call(shop.answer)") == "1"
+    module.write_text(source.format(22))
+    assert await cell("importlib.reload(shop)\nawait call(shop.answer)") == "22"
