@@ -133,8 +133,9 @@ def _meaning(error: BaseException, permanent: tuple[type[BaseException], ...]) -
         case PermanentError():
             return Failed(describe(error), retryable=False)
         case _:
-            text = "\n".join(filter(None, [describe(error), rate_limit_hint(error)]))
-            return Failed(bounded(text), retryable=not isinstance(error, permanent))
+            hint = f"\n{rate_limit_hint(error)}".rstrip()
+            text = describe(error, MAX_ERROR_BYTES - len(hint)) + hint
+            return Failed(text, retryable=not isinstance(error, permanent))
 
 
 def _group_meaning(
@@ -182,19 +183,19 @@ def _retry_later(error: RetryLater) -> Failed:
     return Failed(bounded(text_of(error)), retryable=True, retry_after_ms=after_ms)
 
 
-def describe(error: BaseException) -> str:
+def describe(error: BaseException, limit: int = MAX_ERROR_BYTES) -> str:
     """Return the type, the message, the innermost frames of the user's code and the causes
     (`raise ... from`), as text of bounded size."""
     frames = bounded(_frames(error), MAX_ERROR_BYTES // 2)
     head = f"{_type_name(error)}: {text_of(error)}"
     if frames:  # a long message, such as the body of a response, must not displace them
-        head = bounded(head, MAX_ERROR_BYTES - len(frames.encode()))
+        head = bounded(head, limit - len(frames.encode()))
     lines = [f"{head}\n{frames}".rstrip()]
     cause = error.__cause__
     while cause is not None and len(lines) <= _RELATED_ERRORS:
         lines.append(f"Caused by: {_summary(cause)}")
         cause = cause.__cause__
-    return bounded("\n".join(lines))
+    return bounded("\n".join(lines), limit)
 
 
 def _summary(error: BaseException) -> str:

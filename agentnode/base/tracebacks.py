@@ -23,8 +23,15 @@ def format_frames(error: BaseException) -> str:
     ]
     if not frames:
         return ""
-    home = _package(frames[0][0])  # the application may be installed like a library
-    shown = [one for one in frames[:-1] if _package(one[0]) == home or not _is_library(one[0])]
+    # The application may be installed like a library. It usually has the first frame, but that may
+    # be a library's decorator, so the last frame of every other package is then shown too.
+    home, is_installed = _package(frames[0][0]), all(_is_library(one) for one, _ in frames)
+    last = {_package(frame): frame for frame, _ in frames} if is_installed else {}
+    shown = [
+        (frame, line)
+        for frame, line in frames[:-1]
+        if _package(frame) == home or not _is_library(frame) or frame in last.values()
+    ]
     shown = [*shown, frames[-1]][-_MAX_FRAMES:]
     return "".join(traceback.StackSummary.extract(iter(shown)).format())
 

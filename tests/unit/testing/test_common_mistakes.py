@@ -156,3 +156,23 @@ async def test_crash_everywhere_samples_the_whole_run_and_shows_progress(capsys)
     assert not any(f"step-{early}" in repeated[2] for early in range(4))
     with pytest.raises(ValueError, match="sample must be"):
         await crash_everywhere(scenario, sample=0)
+
+
+async def test_a_long_message_does_not_displace_the_hint(cluster):
+    async def handler():
+        raise httpx.HTTPStatusError("x" * 20_000, request=None, response=httpx.Response(429))
+
+    error = (await death_of(cluster, handler)).last_error
+    assert "agentnode.Overloaded" in error
+    assert "in handler" in error
+
+
+async def test_a_decorator_does_not_hide_an_installed_application(cluster):
+    def install(package, source, **names):
+        names["__name__"] = package
+        exec(compile(source, f"/site-packages/{package}.py", "exec"), names)
+        return names["run"]
+
+    handler = install("shop", "async def run(): json.loads('')", json=json)
+    decorated = install("tracer", "async def run(): await handler()", handler=handler)
+    assert "shop.py" in (await death_of(cluster, decorated)).last_error
