@@ -6,8 +6,8 @@ Handlers need no context argument for that: the attempt is in a context variable
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Awaitable
+from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from functools import partial
 from typing import Final, Protocol, TypeVar
@@ -39,6 +39,16 @@ class _Attempt:
     ended: bool = False
     has_unkeyed_submit: bool = False
 
+    # Not `@contextmanager`, which fails on an exception that is a frozen dataclass.
+    def __enter__(self) -> None:
+        current_parent.set(self)
+
+    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
+        self.ended = True  # for the background tasks that it leaves behind
+        runs_again = error is not None and not isinstance(error, TaskRestarting | PermanentError)
+        if self.has_unkeyed_submit and runs_again:
+            self.warn_of_duplicates()
+
     def warn_of_duplicates(self) -> None:
         self.services.warnings.warn(
             self.held,
@@ -59,19 +69,9 @@ class _Attempt:
 current_parent: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
 
 
-@contextmanager
-def as_parent(held: HeldTask, services: ContextServices) -> Iterator[None]:
+def as_parent(held: HeldTask, services: ContextServices) -> AbstractContextManager[None]:
     """Run a handler in the block. Call this in the asyncio task or the thread of that handler."""
-    attempt = _Attempt(held, services)
-    current_parent.set(attempt)
-    try:
-        yield
-    except BaseException as error:
-        if attempt.has_unkeyed_submit and not isinstance(error, TaskRestarting | PermanentError):
-            attempt.warn_of_duplicates()
-        raise
-    finally:
-        attempt.ended = True  # for the background tasks that it leaves behind
+    return _Attempt(held, services)
 
 
 def _running() -> _Attempt | None:

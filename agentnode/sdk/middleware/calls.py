@@ -65,7 +65,9 @@ class WrappedCall(DurableCall):
 
     async def _invoke(self) -> Any:
         if self._call.kind is Kind.EFFECT:
-            return await super()._invoke()
+            value = await super()._invoke()
+            self._scope.check_result(self._call)
+            return value
         with _Around(self._scope, self._call):
             return await super()._invoke()
 
@@ -90,7 +92,9 @@ class WrappedBlockingCall(BlockingCall):
 
     def _invoke(self) -> Any:
         if self._call.kind is Kind.EFFECT:
-            return super()._invoke()
+            value = super()._invoke()
+            self._scope.check_result(self._call)
+            return value
         with _Around(self._scope, self._call):
             return super()._invoke()
 

@@ -111,6 +111,9 @@ async def _exit(
     try:
         await layer.exit(error)
     except BaseException as raised:
+        is_stop = isinstance(error, StopIteration | StopAsyncIteration)
+        if is_stop and type(raised) is RuntimeError and raised.__cause__ is error:
+            return None  # Python converts these when they leave a generator
         given = set() if error is None else set(map(id, members_of(error)))
         return None if given.issuperset(map(id, members_of(raised))) else raised
     finally:

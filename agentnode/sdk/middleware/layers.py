@@ -55,11 +55,14 @@ class PlainLayer:
     async def exit(self, error: BaseException | None) -> None:
         """Run the code after `yield`, which raises `error` if there is one."""
         generator = self._generator
-        with bound(_OUTSIDE), suppress(StopIteration):
-            if error is None:
-                next(generator)
-            else:
-                generator.throw(error)
+        with bound(_OUTSIDE):
+            try:
+                next(generator) if error is None else generator.throw(error)
+            except BaseException as raised:
+                # `bound` would fail on an error that is a frozen dataclass.
+                if raised is error or isinstance(raised, StopIteration):
+                    return
+                raise
             generator.close()
             raise RuntimeError(f"the middleware {_SECOND_YIELD}")
 

@@ -9,7 +9,9 @@ from typing import Any, NoReturn
 from agentnode.base.outcome import members_of
 from agentnode.base.quota import is_cluster_full
 from agentnode.errors import TaskCancelledError
+from agentnode.replay.calls import Call
 from agentnode.replay.run import Run
+from agentnode.replay.scope import current_step
 from agentnode.sdk.middleware.chain import Interrupted, Seen
 from agentnode.sdk.middleware.layers import Variables
 from agentnode.sdk.middleware.operation import Middleware, Operation
@@ -29,6 +31,7 @@ class AttemptScope:
         self.seen: Seen = {}
         self.variables: Variables = {}
         self.is_aborted = False
+        self._aborted: list[Call] = []
         self._baggage = decode_baggage(run.held.claim.baggage)
 
     def operation(self, kind: Any, name: str, *, replay: bool = False) -> Operation:
@@ -45,8 +48,16 @@ class AttemptScope:
 
     def abort(self, error: BaseException) -> NoReturn:
         """Fail the attempt with an exception of a middleware, without recording it."""
-        self.is_aborted = True
+        self.is_aborted, step = True, current_step()
+        while step is not None:
+            self._aborted.append(step.call)
+            step = step.outer
         self.run.break_with(MiddlewareFailed(), reported=error)
+
+    def check_result(self, call: Call) -> None:
+        """Refuse the result of a function that has swallowed the abort of a nested call."""
+        if any(one is call for one in self._aborted):
+            raise MiddlewareFailed
 
 
 current_scope: ContextVar[AttemptScope | None] = ContextVar("middleware", default=None)

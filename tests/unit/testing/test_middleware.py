@@ -6,11 +6,21 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import dataclass
 
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, PermanentError, Retry, current_context, hours, seconds
+from agentnode import (
+    Agent,
+    Context,
+    PermanentError,
+    Retry,
+    UnfinishedSideEffectError,
+    current_context,
+    hours,
+    seconds,
+)
 from coord.client import TaskFailedError
 from coord.testing import crash_everywhere
 from tests.support.middleware import Recorder
@@ -231,6 +241,54 @@ async def test_a_step_cannot_record_the_failure_of_nested_middleware(cluster):
 
     cluster.work(agent)
     assert await (await work.submit()).result() == "[1]"
+
+
+@pytest.mark.parametrize("repeatable", [False, True])
+async def test_an_effect_cannot_record_the_failure_of_nested_middleware(cluster, repeatable):
+    def flaky(op):
+        yield
+        if (op.name, op.attempt) == ("abs", 1):
+            raise OSError("down")
+
+    agent = Agent(middleware=[flaky])
+
+    @agent.task()
+    async def work(ctx: Context) -> list[str]:
+        async def outer():
+            await asyncio.sleep(1)
+            return str(await asyncio.gather(ctx.step(abs, -1), return_exceptions=True))
+
+        nested, unrelated = await asyncio.gather(
+            ctx.once(outer, key="outer", repeatable=repeatable),
+            ctx.once(asyncio.sleep, 2, "paid", key="pay"),
+            return_exceptions=True,
+        )
+        return ["unknown" if isinstance(nested, UnfinishedSideEffectError) else nested, unrelated]
+
+    cluster.work(agent)
+    assert await (await work.submit()).result() == ["[1]" if repeatable else "unknown", "paid"]
+
+
+@dataclass(frozen=True)
+class FrozenError(Exception):
+    code: int
+
+
+@pytest.mark.parametrize("kind", [StopIteration, FrozenError])
+async def test_unusual_exceptions_pass_through_unchanged(cluster, kind):
+    def fail():
+        raise kind(7)
+
+    agent = Agent(middleware=[Recorder(), provide])
+
+    @agent.task(retry=Retry(1))
+    def first(ctx: Context) -> None:
+        ctx.step(fail)
+
+    cluster.work(agent)
+    with capture_logs() as logs, pytest.raises(TaskFailedError, match=f"dead: {kind.__name__}"):
+        await (await first.submit()).result()
+    assert "middleware failed" not in [one["event"] for one in logs]
 
 
 @pytest.mark.parametrize("replaces", [False, True])
