@@ -45,6 +45,8 @@ QUICK_TIMING = Timing(
     agent_default_s=2.0,
     agent_steady_s=3.0,
     suspended=50,
+    waiting_runs=20,
+    waiting_s=0.0,
     lost_runs=50,
     active_agents=(10,),
     model_call_s=0.1,
@@ -65,6 +67,7 @@ FULL_TIMING = Timing(
     agent_default_s=200.0,
     agent_steady_s=600.0,
     suspended=10_000,
+    waiting_runs=30_000,
 )
 FILE_WIDTH = 150
 EARLIER = "measure nothing; report on these results of --json, put together"
@@ -99,6 +102,7 @@ def parse(arguments: Sequence[str]) -> Options:
     add("--scenario", type=_names(SCENARIOS), metavar="A,B", help="only these (default all)")
     add("--peers", type=_names(PEERS), default=(), metavar="A,B", help=f"all, or {_list(PEERS)}")
     add("--checkout", type=_paths, default=(), metavar="DIR,DIR", help="other versions of coord")
+    add("--waiting", type=at_least_one, metavar="N", help="waiting runs (default 2,000)")
     add("--active", type=_counts, metavar="200,1000", help="active agents (default: find the most)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
     add("--rounds", type=at_least_one, help="default 3; quick 1")
@@ -135,6 +139,7 @@ def _timing(found: argparse.Namespace) -> Timing:
     base = QUICK_TIMING if found.quick else FULL_TIMING if found.full else Timing()
     return replace(
         base,
+        waiting_runs=found.waiting or base.waiting_runs,
         active_agents=found.active or base.active_agents,
         warmup_s=base.warmup_s if found.warmup is None else found.warmup,
         duration_s=base.duration_s if found.duration is None else found.duration,

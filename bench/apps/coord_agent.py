@@ -26,6 +26,13 @@ async def agent_run(
 
 
 @agent.task(queue=QUEUE)
+async def waiting_run(ctx: Context, run: str, sizes: list[int]) -> None:
+    for step in range(STEPS):
+        await ctx.step(think, run, step, sizes[step % len(sizes)], 0.0)
+    await ctx.wait("resume")
+
+
+@agent.task(queue=QUEUE)
 async def listen(ctx: Context, mailbox: str) -> None:
     """Report a message, which is a loopback port, without a write to the cluster."""
     port = await ctx.receive(mailbox, returns=int)

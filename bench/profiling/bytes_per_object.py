@@ -26,6 +26,7 @@ from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import state_size
 from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.sealing import SealJournals
 from coord.core.journal.state import EntryState
 from coord.core.kv.writes import KvCompact, KvPut
 from coord.core.locks.commands import AcquireLock
@@ -37,10 +38,13 @@ from coord.core.tasks.commands.claim import Claimed, ClaimTasks
 from coord.core.tasks.commands.queues import SetQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.waits.commands import WaitTask
 from coord.core.workflows.definitions.model import Approval, Definition, Node
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
+from coord.values.inventory import Inventory
 
 BATCH: Final = 100
 _LIMITED: Final = Needs(Demands(limits=(("l", 1),)))
@@ -54,6 +58,7 @@ class Filler:
 
     def __init__(self) -> None:
         self.machine = Machine()
+        self.inventory = Inventory()
         self.now_ms = 0
         self.do(RaiseLevel(1))
         self.owner = self.open("owner")
@@ -64,7 +69,10 @@ class Filler:
         self.now_ms += 10
         request_id = RequestId(session_id, sequence, 0) if session_id else None
         requests = [Request(command, request_id) for command in commands]
-        return self.machine.apply(Batch(self.now_ms, self.now_ms, requests)).replies
+        applied = self.machine.apply(Batch(self.now_ms, self.now_ms, requests))
+        for value in applied.values:
+            self.inventory.add(value.ref.key)
+        return applied.replies
 
     def open(self, name: str) -> int:
         reply = self.do(OpenSession(LIMITS.max_ttl_ms, os.urandom(16), name=name))[0]
@@ -142,6 +150,26 @@ def _step(filler: Filler, at: int) -> None:
         for held in filler.held
     ]
     filler.do(WriteJournal(items), session_id=filler.owner)
+
+
+def _waiting_run(filler: Filler, at: int) -> None:
+    if not at:
+        filler.do(RaiseLevel(HIGHEST_LEVEL))
+    filler.submit(at)
+    filler.held = filler.claim()
+    for step, size in enumerate((400, 2_000) * 5):
+        items = [
+            JournalItem(*held, f"think:{step}\x1f{held[1]:057}", EntryState.STEP, os.urandom(size))
+            for held in filler.held
+        ]
+        filler.do(WriteJournal(items), session_id=filler.owner)
+    waits = [WaitTask(*held, f"wait:{at}", ("go",), None) for held in filler.held]
+    filler.do(*waits, session_id=filler.owner)
+
+
+def _sealed_run(filler: Filler, at: int) -> None:
+    _waiting_run(filler, at)
+    filler.do(*[SealJournals((serial_of(task_id),)) for task_id, _ in filler.held])
 
 
 def _waiting_with_key(filler: Filler, at: int) -> None:
@@ -236,6 +264,8 @@ KINDS: Final[dict[str, tuple[str, Callable[[Filler, int], None]]]] = {
     "dead": ("dead task with its payload", _dead),
     "tombstone": ("idempotency key of a purged task", _tombstone),
     "step": (f"recorded step, outcome of {RESULT_BYTES} bytes", _step),
+    "waiting": ("waiting run, ten outcomes of 400 or 2,000 bytes", _waiting_run),
+    "sealed": ("the same, sealed", _sealed_run),
     "session": ("session", _session),
     "queue": ("queue without tasks", _queue),
     "lock": ("lock", _lock),

@@ -33,7 +33,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
-from bench.scenarios.concurrency import active_agents
+from bench.scenarios.concurrency import active_agents, waiting_runs
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
@@ -44,6 +44,7 @@ SCENARIOS: dict[str, Scenario] = {
     scenario.name: scenario
     for scenario in (
         active_agents.SCENARIO,
+        waiting_runs.SCENARIO,
         agent_run.SCENARIO,
         *agent_storage.SCENARIOS,
         langgraph.SCENARIO,
