@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-import hashlib
-import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final
-
-import pydantic
-import pydantic_core
+from typing import Any
 
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
@@ -20,13 +15,10 @@ from agentnode.hosting.unnamed import automatic_id
 from agentnode.hosting.watching import Ref, report_waits
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import TaskFunction
+from agentnode.sdk.middleware.submits import around_submit
+from agentnode.sdk.run_specs import ARGUMENTS_LABEL, CONFLICT, RETENTION_MS, digest_of, run_spec
 from agentnode.sdk.workflow import WorkflowFunction
 from coord.client import Client, CoordError, Task, TaskFailedError, WorkflowFailedError
-
-_RETENTION_MS: Final = 14 * 86_400_000  # no shorter than the default for failed runs
-# A completed task may lose its payload, so this label keeps a digest of the arguments.
-_ARGUMENTS_LABEL: Final = "run_arguments"
-_CONFLICT: Final = "IDEMPOTENCY_CONFLICT"
 
 
 class Run(ABC):
@@ -88,33 +80,35 @@ class _TaskRun(Run):
         spec = function.spec(*args, **kwargs)
         if spec.idempotency_key and run_id not in (None, spec.idempotency_key):
             raise TypeError("id is the task's idempotency key: pass only one of them")
-        digest = _digest(function._signature.given(args, kwargs), spec.payload)
+        digest = digest_of(function._signature.given(args, kwargs), spec.payload)
         super().__init__(function.name, digest, run_id or spec.idempotency_key or None)
         self._function, self._spec, self.queues = function, spec, (spec.queue,)
 
     async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
-        spec = dataclasses.replace(
-            self._spec,
-            idempotency_key=run_id,
-            retention_ms=max(self._spec.retention_ms, _RETENTION_MS),
-            labels={**self._spec.labels, _ARGUMENTS_LABEL: self._digest},
-        )
+        # A conflict that is resolved here is not an error for the middleware to report.
+        submit = partial(self._submit, client, run_id)
+        return await around_submit(self._function._middleware, self._name, submit)
+
+    async def _submit(self, client: Client, run_id: str) -> tuple[Ref, bool]:
+        spec = dataclasses.replace(self._spec, idempotency_key=run_id)
         try:
-            (handle,) = await self._function._submit_all([spec])
+            (handle,) = await self._function._send([run_spec(spec, self._digest)])
         except CoordError as error:
-            if error.reason != _CONFLICT:
+            if error.reason != CONFLICT:
                 raise
             ref = Ref("task", error.metadata["task_id"])
-            if not self._is_same_call(await client.tasks.get(ref.id)):
+            if self._is_same_call(await client.tasks.get(ref.id)):
+                return ref, True
+            if (found := await self._function._resend(spec)) is None:  # as `submit` sends it
                 raise self._conflict(ref) from None
-            return ref, True
+            handle = found
         return Ref("task", handle.task_id), handle.existed
 
     def _is_same_call(self, task: Task) -> bool:
         """An edit of the function's options or signature does not make it another call."""
         if task.spec.type not in (self._name, *self._function._aliases):
             return False
-        if task.spec.labels.get(_ARGUMENTS_LABEL) == self._digest:
+        if task.spec.labels.get(ARGUMENTS_LABEL) == self._digest:
             return True
         is_same = self._function._signature.has_same_arguments
         return not task.payload_dropped and is_same(task.spec.payload, self._spec.payload)
@@ -132,7 +126,7 @@ class _WorkflowRun(Run):
         run_id: str | None,
     ) -> None:
         payload = function._payload(args, kwargs)
-        digest = _digest(function._signature.given(args, kwargs), payload)
+        digest = digest_of(function._signature.given(args, kwargs), payload)
         super().__init__(function.name, digest, run_id)
         self._function, self._graph = function, function.definition.digest
         self._begin = partial(function.start, *args, **kwargs)
@@ -140,9 +134,9 @@ class _WorkflowRun(Run):
     async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
         ref = Ref("workflow", run_id)
         try:
-            handle = await self._begin(id=run_id, retention_ms=_RETENTION_MS)
+            handle = await self._begin(id=run_id, retention_ms=RETENTION_MS)
         except CoordError as error:
-            if error.reason != _CONFLICT:
+            if error.reason != CONFLICT:
                 raise
             raise self._conflict(ref) from None
         if handle.existed:
@@ -186,28 +180,3 @@ def run_of(
 async def _is_cancelled(client: Client, ref: Ref) -> bool:
     runs = client.tasks if ref.kind == "task" else client.workflows
     return (await runs.get(ref.id, omit_large=True)).state.name == "CANCELLED"
-
-
-def _digest(arguments: Mapping[str, Any], payload: bytes) -> str:
-    """The payload alone would not do, because the order of a set differs between processes."""
-    try:
-        data = _canonical(list(arguments.values())).encode()
-    except (TypeError, ValueError):
-        data = payload
-    return hashlib.sha256(data).hexdigest()[:24]
-
-
-def _canonical(value: object) -> str:
-    return json.dumps(value, sort_keys=True, default=_plain)
-
-
-def _plain(value: Any) -> object:
-    if isinstance(value, set | frozenset):
-        return sorted(map(_canonical, value))
-    if isinstance(value, pydantic.BaseModel):
-        return dict(value)
-    if dataclasses.is_dataclass(value):
-        return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
-    if isinstance(value, Iterable) or hasattr(value, "get_secret_value"):
-        raise TypeError("only the payload has its content")
-    return pydantic_core.to_jsonable_python(value)

@@ -22,11 +22,12 @@ from agentnode.sdk.middleware.operation import Middleware
 from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
+from agentnode.sdk.run_specs import CONFLICT, digest_of, run_spec
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.subscriptions import MessageTasks
 from coord.client import Client, PayloadForm, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import spec_message, submit_groups
-from coord.client.transport.errors import NotFoundError
+from coord.client.transport.errors import DefiniteError, InvalidArgumentError, NotFoundError
 from coord.pointers import MAX_INLINE_BYTES
 from coord.workflow.expressions import Field, Item, Items, Placeholder
 
@@ -78,7 +79,11 @@ class TaskFunction(Generic[P, R]):
     async def submit(self, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
         """Submit a task with these arguments and return its handle. Raises TypeError if they do not
         match the function's signature, and CoordError if the submission fails."""
-        return (await self._submit_all([self.spec(*args, **kwargs)]))[0]
+        spec = self.spec(*args, **kwargs)
+        if not spec.idempotency_key or in_handler():
+            return (await self._submit_all([spec]))[0]
+        send = functools.partial(self._send_keyed, spec, args, kwargs)
+        return await around_submit(self._middleware, self.name, send)
 
     @overload
     def node(self: TaskFunction[P, Result[T]], *args: Any, **kwargs: Any) -> Node[T]: ...
@@ -250,6 +255,28 @@ class TaskFunction(Generic[P, R]):
 
     def _submit_all(self, specs: Sequence[TaskSpec]) -> Awaitable[list[Handle[R]]]:
         return around_submit(self._middleware, self.name, lambda: self._send(specs))
+
+    async def _send_keyed(
+        self, spec: TaskSpec, args: Sequence[Any], kwargs: Mapping[str, Any]
+    ) -> Handle[R]:
+        """Submit a task whose key may be the `id` of the same call of `Agent.run`."""
+        try:
+            return (await self._send([spec]))[0]
+        except DefiniteError as error:
+            if error.reason == CONFLICT:
+                digest = digest_of(self._signature.given(args, kwargs), spec.payload)
+                if (found := await self._resend(run_spec(spec, digest))) is not None:
+                    return found
+            raise
+
+    async def _resend(self, spec: TaskSpec) -> Handle[R] | None:
+        """After a conflict, return the task that has the key if it was submitted in this form."""
+        try:
+            return (await self._send([spec]))[0]
+        except DefiniteError as error:
+            if error.reason != CONFLICT and not isinstance(error, InvalidArgumentError):
+                raise
+            return None
 
     async def _send(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()

@@ -37,6 +37,12 @@ def explain(error: CoordError) -> CommandError:
     from coord.client.transport.errors import DefiniteError, NoLeaderError, UnavailableError
 
     message = str(error) or type(error).__name__
+    task_id = error.metadata.get("task_id") if error.reason == "TASK_NOT_FOUND" else None
+    if task_id and not (task_id[0] == "t" and task_id[1:].isdigit()):
+        message = (
+            f"task {task_id!a} was not found: pass a task ID such as t5, not a name, an idempotency"
+            " key or the id of agent.run; `coord task list` shows the IDs"
+        )
     if error.reason and error.reason not in message:
         message = f"{message} ({error.reason})"
     if isinstance(error, NoLeaderError | UnavailableError):

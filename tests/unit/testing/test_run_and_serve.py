@@ -268,3 +268,44 @@ async def test_a_call_without_an_id_starts_over_after_a_cancellation(cluster):
         await other.tasks.decide(second.task_id, "publish", approve=True)
         assert await running == "A"
         assert await other.kv.get_prefix("agentnode/") == []
+
+
+@pytest.mark.parametrize("kind", ["task", "workflow"])
+@pytest.mark.parametrize("size", [1, 100_000])
+async def test_run_and_submit_find_each_others_runs_without_an_error(cluster, kind, size):
+    calls, errors, text = [], [], "x" * size
+
+    def report(op):
+        try:
+            yield
+        except Exception as error:
+            errors.append(error)
+
+    agent = Agent(middleware=[report])
+
+    @agent.task()
+    async def count(text: str) -> int:
+        calls.append(text)
+        return len(text)
+
+    @agent.workflow()
+    def flow(text: str):
+        return count.node(text)
+
+    def submit(key, text):
+        if kind == "workflow":
+            return flow.start(text, id=key)
+        return count.options(idempotency_key=key).submit(text)
+
+    function = count if kind == "task" else flow
+    assert await run(agent, function, text, id="a") == size
+    found = await submit("a", text)
+    assert (found.existed, await found.result()) == (True, size)
+    await submit("b", text)
+    for _ in "unfinished", "finished":
+        assert await run(agent, function, text, id="b") == size
+    assert (len(calls), errors) == (2, [])
+    with pytest.raises(FailedPreconditionError):
+        await submit("a", "other")
+    with pytest.raises(ValueError, match="use a new id"):
+        await run(agent, function, "other", id="b")
