@@ -32,6 +32,7 @@ from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.coroutines import DurableCall, returns_coroutine
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.patches import patched
+from agentnode.replay.unawaited import ApprovalCoroutine
 from coord.client import Client, Published
 from coord.client.shielding import shielded
 
@@ -160,7 +161,8 @@ class AsyncTaskContext(BaseContext):
     ) -> Coroutine[Any, Any, _T]:
         """Ask a person to approve `content`, and return what they approved. Cancelling the call
         withdraws the request. See `TaskContext.approve`."""
-        return watched(self._run, Approval(self._run).approve(name, content, roles, timeout_ms))
+        call = watched(self._run, Approval(self._run).approve(name, content, roles, timeout_ms))
+        return ApprovalCoroutine(call, self._run.mistakes.append)
 
     @returns_coroutine
     def sleep(
@@ -323,5 +325,8 @@ class AsyncTaskContext(BaseContext):
         key: str | None,
         repeatable: bool,
     ) -> Any:
+        for argument in (*args, *kwargs.values()):
+            if type(argument) is ApprovalCoroutine:
+                argument.refuse()
         call = effect_of(act, args, kwargs, key)
         return await self._new_call(self._run, call, origin).once(repeatable)

@@ -334,6 +334,9 @@ async def settle_messages(run: Run, outcome: Outcome) -> Outcome:
         name = getattr(forgotten[0], "__name__", "send")
         text = f"ctx.{name} was never awaited, so it had no effect: use `await ctx.{name}`"
         outcome, has_finished = _instead(outcome, Failed(text, retryable=False)), False
+    elif run.mistakes:
+        for call in filter(_is_unstarted, run.unsent):
+            call.close()
     claim = run.held.claim
     is_last = claim.attempt - claim.lost_leases >= claim.max_attempts
     dies = isinstance(outcome, Failed) and (is_last or not outcome.retryable)

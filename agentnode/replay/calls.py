@@ -10,6 +10,7 @@ import base64
 import dataclasses
 import functools
 import hashlib
+import inspect
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
@@ -21,7 +22,7 @@ import pydantic_core
 from agentnode.base.mistakes import not_a_function
 from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
-from agentnode.errors import PermanentError
+from agentnode.errors import PermanentError, SideEffectNotDoneError
 from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
 from coord.client.serializer.plain import plain_json
 
@@ -69,6 +70,12 @@ class Call(NamedTuple):
         assert self.function is not None
         return self.function(*self.args, **self.kwargs)
 
+    def had_no_effect(self, error: Exception) -> bool:
+        """Return whether an exception from the call proves that the function did nothing."""
+        if isinstance(error, SideEffectNotDoneError):
+            return True
+        return type(error) is TypeError and _rejects(self.function, self.args, self.kwargs)
+
     def encode(self, value: object) -> bytes:
         """Return an outcome as it is stored. Raises PermanentError if it cannot be stored."""
         return encode_outcome(value, self.returns, self.identity)
@@ -85,6 +92,21 @@ class Call(NamedTuple):
         """Return a stored outcome as the declared type. Raises PermanentError if it does not
         fit."""
         return decode_outcome(data, self.returns, self.identity)
+
+
+def _rejects(function: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
+    """Return whether Python refuses these arguments before any code of the function runs."""
+    if type(function) is functools.partial:
+        return _rejects(function.func, (*function.args, *args), {**function.keywords, **kwargs})
+    if inspect.ismethod(function):
+        return _rejects(function.__func__, (function.__self__, *args), kwargs)
+    if not inspect.isfunction(function) or hasattr(function, "__signature__"):
+        return False
+    try:
+        inspect.signature(function, follow_wrapped=False).bind(*args, **kwargs)
+    except TypeError:
+        return True
+    return False
 
 
 def name_of(function: object) -> str:
@@ -147,7 +169,8 @@ def effect_of(
         raise not_a_function("once", act, ", key=...")
     if key is None:
         raise TypeError(
-            "once needs a key that distinguishes this effect from the task's other effects"
+            "once needs a key that distinguishes this effect from the task's other effects: "
+            f"write ctx.once({name_of(act)}, ..., key={name_of(act)!r})"
         )
     return Call(Kind.EFFECT, check_key(key), True, return_type(act, key), act, args, kwargs)
 

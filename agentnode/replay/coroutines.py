@@ -18,7 +18,6 @@ from agentnode.errors import (
     InsideStepError,
     PermanentError,
     ReplayError,
-    SideEffectNotDoneError,
     TaskCancelledError,
 )
 from agentnode.replay import timeouts
@@ -378,8 +377,9 @@ class DurableCall:
         try:
             if not run.held.is_cancelled:
                 return await self._invoke()
-        except SideEffectNotDoneError:
-            await shielded(run.journal.start(run.effects.abandon(announced)))
+        except Exception as error:
+            if self._call.had_no_effect(error):
+                await shielded(run.journal.start(run.effects.abandon(announced)))
             raise
         await shielded(run.journal.start(run.effects.abandon(announced)))
         raise run.held.cancellation()

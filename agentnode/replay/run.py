@@ -111,6 +111,7 @@ class Run:
         self._warned: set[str] = set()
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
+        self.mistakes: list[Exception] = []  # after one of these, no call may start
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
         # ---- for the detection of changed code
@@ -316,6 +317,8 @@ class Run:
             raise self.suspension()
         if self._broken is not None:
             raise self._broken
+        if self.mistakes:
+            raise self.mistakes[0]
         self.held.check_cancelled()
 
     def begin(self, call: Call, origin: Origin) -> Slot | Request:

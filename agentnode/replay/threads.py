@@ -5,13 +5,14 @@ cancel a call, and the order between them is not recorded."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
-from agentnode.errors import SideEffectNotDoneError, TaskCancelledError
+from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind
+from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.journal import is_without_journal
@@ -103,6 +104,16 @@ class BlockingCall:
         with Scope(self._run, self._call, self._slot):
             return self._call.invoke()
 
+    def _refuse_coroutine(self, value: Any) -> Any:
+        """Return a function's result, unless it is async and so has not run."""
+        if inspect.iscoroutine(value) and inspect.iscoroutinefunction(self._call.function):
+            value.close()
+            raise PermanentError(
+                f"{name_of(self._call.function)!r} is async, so a plain handler cannot run it: "
+                "declare the handler with `async def`, and await its calls of `ctx`"
+            )
+        return value
+
     def _run_step(self) -> tuple[bytes, Any]:
         try:
             value = self._invoke()
@@ -110,7 +121,7 @@ class BlockingCall:
             self._failed(error)
             raise
         self._run.check_arguments(self._call, self._origin)
-        outcome, value = self._call.round_trip(value)
+        outcome, value = self._call.round_trip(self._refuse_coroutine(value))
         counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
         return counts, value if counts == outcome else self._call.decode(counts)
 
@@ -153,9 +164,11 @@ class BlockingCall:
         run = self._run
         try:
             if not run.held.is_cancelled:
-                return self._invoke()
-        except SideEffectNotDoneError:
-            self._on_loop(run.effects.abandon(announced))
+                return self._refuse_coroutine(self._invoke())
+        except Exception as error:
+            is_async = inspect.iscoroutinefunction(self._call.function)
+            if self._call.had_no_effect(error) or (is_async and type(error) is PermanentError):
+                self._on_loop(run.effects.abandon(announced))
             raise
         self._on_loop(run.effects.abandon(announced))
         raise run.held.cancellation()
