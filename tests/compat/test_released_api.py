@@ -25,9 +25,12 @@ from coord.testing import LocalCluster
 from tests.compat import api_tool
 from tests.compat.api_tool import Record
 
+# The option also takes "auto", so the same default is now stored as text.
+SLOTS_AS_TEXT = {f"agentnode {one} --slots: default was 1, is '1'" for one in ("run", "exec")}
 # Differences that the comparison sees although old calls work. The tests below show that they do.
 HARMLESS = {
     "0.1.0": {
+        *SLOTS_AS_TEXT,
         *(
             f"agentnode.config:WorkerConfig: {name}_ms is not argument {number}"
             for number, name in enumerate(
@@ -54,8 +57,8 @@ HARMLESS = {
         "coord.client.client:Client: the default of endpoints was '127.0.0.1:7400', is None",
         "coord.client.sync:Client: the default of endpoints was '127.0.0.1:7400', is None",
     },
-    "0.2.0": set(),
-    "0.3.0": set(),
+    "0.2.0": SLOTS_AS_TEXT,
+    "0.3.0": SLOTS_AS_TEXT,
 }
 # A documented correction: these listings were cut silently, and now return everything by default.
 COMPLETE_LISTING = re.compile(
