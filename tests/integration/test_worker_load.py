@@ -81,6 +81,14 @@ def test_slots_settle_below_the_capacity(load, least: int, most: int, cause: str
     assert tuner.slots == 1
 
 
+def test_one_quiet_period_after_an_overload_adds_few_slots() -> None:
+    tuner = SlotTuner()
+    tuner.slots = 100
+    tuner.update(LIGHT, 0.2, 100)
+    tuner.update(LIGHT, 0, 90)
+    assert 90 < tuner.slots < 95
+
+
 @pytest.mark.skipif(not hasattr(os, "sched_getaffinity"), reason="needs Linux")
 @pytest.mark.parametrize("version", [1, 2])
 def test_the_limits_of_a_container_count(tmp_path: Path, version: int) -> None:

@@ -16,6 +16,7 @@ _LAG_CAPACITY_S: Final = 0.1
 _ASSURED_CORES: Final = 0.2
 _MAX_GROWTH: Final = 0.5
 _SHRINKAGE: Final = 0.1
+_FADING: Final = 0.95  # of a high load, per period
 _REMEMBERED_PERIODS: Final = 20
 
 
@@ -26,6 +27,7 @@ class SlotTuner:
         self.slots = 1
         self.limited_by = ""
         self._demands: deque[int] = deque(maxlen=_REMEMBERED_PERIODS)
+        self._strain = 0.0  # the recent peak of CPU and lag: one quiet period proves little
         self._base_bytes = math.inf  # the least memory seen, which no task accounts for
 
     def update(self, usage: Usage, lag_s: float, tasks: int) -> None:
@@ -41,8 +43,10 @@ class SlotTuner:
         }
         cause = max(shares, key=shares.__getitem__)
         self.limited_by = cause if demand and shares[cause] >= _TARGET else ""
+        strain = max(shares["cpu"], shares["loop_lag"]) if demand else 0
+        self._strain = max(strain, min(self._strain, _TARGET) * _FADING)
         if not self.limited_by:
-            self._follow(demand, usage, max(shares["cpu"], shares["loop_lag"]))
+            self._follow(demand, usage, self._strain)
         elif shares[cause] < _OVERLOAD:
             self.slots = demand
         else:
