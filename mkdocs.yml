@@ -120,6 +120,7 @@ nav:
       - operations/web.md
       - operations/alerts.md
       - operations/parked-runs.md
+      - operations/dask.md
       - operations/autoscaling.md
       - operations/troubleshooting.md
   - Reference:

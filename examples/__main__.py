@@ -12,6 +12,7 @@ from coord.localcluster import LocalClusterError
 NAMES = (
     "evaluation",
     "handover",
+    "on_dask",
     "placement",
     "planner",
     "recommender",

@@ -52,7 +52,7 @@ def test_a_changed_framework_is_reported_with_its_version() -> None:
         import_module("pytest.no_such_module")
 
 
-@pytest.mark.parametrize("extra", ["langgraph", "a2a", "mcp"])
+@pytest.mark.parametrize("extra", ["langgraph", "a2a", "mcp", "dask"])
 def test_each_adapter_reports_its_missing_framework(
     monkeypatch: pytest.MonkeyPatch, extra: str
 ) -> None:

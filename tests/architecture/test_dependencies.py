@@ -33,6 +33,7 @@ OPTIONAL = {
     "agents": {"coord.integrations.openai_agents"},
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
+    "distributed": {"coord.integrations.dask"},
     "langchain-core": {"coord.integrations.langgraph"},
     "langgraph": {"coord.integrations.langgraph"},
     "mcp": {"coord.integrations.mcp"},

@@ -35,6 +35,7 @@ EXEMPT = {
     "coord.cli.new": "templates in the package",
     "coord.cron": "the zone files of the tzdata package",
     "coord.demo": "the standard library, and its own report",
+    "coord.integrations.dask.plugin": "the error message of its own worker",
     "coord.wal": "the data directory",
     "coord.localcluster": "its own state, logs and /proc",
     "coord.node.wiping": "its own marker",

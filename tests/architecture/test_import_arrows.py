@@ -183,7 +183,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
         "coord.web",
     ),
-    "coord.integrations": ("agentnode", "coord.client", "coord.clock"),
+    "coord.integrations": ("agentnode", "coord.client", "coord.clock", "coord.security"),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
         "coord.embedded",

@@ -7,7 +7,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 # The keeper is a process of its own, and outages are told to people.
-OWN_CLOCKS = {"agentnode/worker/lease_keeper.py", "agentnode/base/outage.py"}
+# The load monitor divides CPU time by real time.
+OWN_CLOCKS = {
+    "agentnode/worker/lease_keeper.py",
+    "agentnode/base/outage.py",
+    "agentnode/worker/load/monitor.py",
+}
 
 
 def test_no_client_or_worker_reads_another_clock() -> None:
