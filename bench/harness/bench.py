@@ -56,6 +56,8 @@ class Timing:
     lost_runs: int = 1_000  # active on a worker that is killed
     active_agents: tuple[int, ...] = ()  # if empty, search for the most
     model_call_s: float = 1.0
+    fleet: int = 1_000  # workers with one slot; a single worker gets ten times as many slots
+    fleet_run_s: float = 20.0  # also the duration of the overload
     blob_bytes: int = 1 << 30
     task_rate: float = 1_157.0  # 100 million tasks a day
 

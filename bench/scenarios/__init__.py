@@ -34,6 +34,7 @@ from bench.scenarios import (
 )
 from bench.scenarios.base import Scenario
 from bench.scenarios.concurrency import active_agents, waiting_runs
+from bench.scenarios.fleet import workers
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
@@ -58,6 +59,7 @@ SCENARIOS: dict[str, Scenario] = {
         memory.SCENARIO,
         *availability.SCENARIOS,
         lost_worker.SCENARIO,
+        *workers.SCENARIOS,
         waiters.SCENARIO,
         sustained.SCENARIO,
         *big_state.SCENARIOS,

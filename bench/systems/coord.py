@@ -26,7 +26,7 @@ class CoordSystem(System):
     `secure` one has TLS and rules."""
 
     name = "coord"
-    max_worker_slots = 1_000
+    max_worker_slots = 10_000
     operations = frozenset(
         {
             *("cycle", "fill", "put", "steady_put", "get", "unary_get", "txn", "lock", "lease"),

@@ -1,0 +1,1 @@
+"""Large fleets of workers, and more load than a cluster can serve."""
