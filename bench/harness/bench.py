@@ -110,6 +110,7 @@ class Bench:
         return outcome, {
             "server_cores": max(after[0] - before[0], 0.0) / seconds,
             "client_cores": max(after[1] - before[1], 0.0) / seconds,
+            "server_cpu_s": max(after[0] - before[0], 0.0),
             "client_cpu_s": max(after[1] - before[1], 0.0),
         }
 

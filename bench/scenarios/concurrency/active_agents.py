@@ -124,6 +124,8 @@ def _trial(bench: Bench, system: System, agents: int, workers: int) -> Metrics:
         cpu_s["caller"] = load["client_cpu_s"]
         if "leader" in cpu_s:
             cpu_s["servers"] = cpu_s["leader"] + cpu_s.get("followers", 0.0)
+        else:  # PostgreSQL's backends have exited with the caller
+            cpu_s["servers"] = load["server_cpu_s"]
         steps = STEPS * outcome.operations
         found |= {f"{role}_us": 1e6 * seconds / steps for role, seconds in cpu_s.items()}
     return found
