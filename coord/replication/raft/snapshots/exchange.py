@@ -14,6 +14,7 @@ from coord.replication.port import Role, StateMachine
 from coord.replication.raft.progress import LeaderProgress
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.snapshots.loading import load
+from coord.replication.raft.snapshots.lull import Lull
 from coord.replication.raft.snapshots.transfer import (
     SnapshotReceiver,
     SnapshotSender,
@@ -71,6 +72,8 @@ class SnapshotExchange:
         self._taker = SnapshotTaker(
             worker, self._taken, self._given_up, context.ports.failed, self.values.writer.sync
         )
+        self._lull = Lull()
+        self._stored_bytes = 0  # of values, as of the last snapshot
         self._failures = 0  # attempts since the last successful snapshot
         self._retry_at = 0.0
         self._found_no_space = False  # in the last attempt
@@ -132,12 +135,23 @@ class SnapshotExchange:
         if entries >= self._settings.snapshot_entries:
             return True
         grown_bytes = self._log.size_bytes - self._compacted[1]
+        if self._is_in_lull(grown_bytes):
+            return True
         if not self._is_worth_it(entries, grown_bytes):
             return False
         # Entries that are not applied yet, as after a restart, would not be in a snapshot taken
         # now.
         grown_bytes -= self._log.bytes_after(self._engine.applied_index)
         return self._is_worth_it(entries, grown_bytes)
+
+    def _is_in_lull(self, grown_bytes: int) -> bool:
+        """Values count too, because the entries that seal journals are small but slow to replay."""
+        written = grown_bytes + self.values.writer.written_bytes - self._stored_bytes
+        return (
+            self._lull.has_begun(self._ports.now(), written, is_retry=self._failures > 0)
+            and self._log.last_index - self._engine.applied_index <= CATCHING_UP_ENTRIES
+            and written * REPLAY_COST >= self._taker.bytes_taken
+        )
 
     def _is_worth_it(self, entries: int, grown_bytes: int) -> bool:
         return grown_bytes >= self._settings.snapshot_bytes or self._is_cheap(entries, grown_bytes)
@@ -256,6 +270,7 @@ class SnapshotExchange:
     def _note_compacted(self, index: int) -> None:
         size = self._log.size_bytes - self._log.bytes_after(index)
         self._compacted = (index, size)
+        self._stored_bytes = self.values.writer.written_bytes
 
     # Sending snapshots
 
