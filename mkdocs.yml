@@ -172,6 +172,7 @@ nav:
       - internals/membership.md
       - internals/storage.md
       - internals/references.md
+      - internals/sealing.md
       - internals/values.md
       - internals/history.md
       - internals/blobs.md

@@ -342,6 +342,13 @@ class ServerConfig(BaseSettings):
     snapshot_bytes: int = _count(
         256 * 1024 * 1024, 64 * 1024, 1 << 40, "Take a snapshot after this many bytes of log."
     )
+    seal_after_ms: int = _milliseconds(
+        60_000,
+        0,
+        86_400_000,
+        "How long a task must be waiting or finished before the leader packs its journal and moves "
+        "the outcomes to disk. 0 disables this.",
+    )
 
     backup_destination: str = _setting(
         "",

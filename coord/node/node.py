@@ -216,6 +216,7 @@ class Node:
             max_connections=max_client_connections(),
             leader_wait_ms=config.leader_wait_ms,
             hold_back_ms=config.hold_back_ms,
+            seal_after_ms=config.seal_after_ms,
             election_timeout_ms=config.election_timeout_ms,
             debug=config.log_level == "debug",
             inspect=MachineInspector(

@@ -91,6 +91,7 @@ from coord.runtime.machine_memory import usable_memory_bytes
 from coord.runtime.output.task_output import TaskOutput
 from coord.runtime.parts import Part
 from coord.runtime.proposer import ProposerLimits
+from coord.runtime.sealer import SEAL_AFTER_MS, Sealer
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
@@ -148,6 +149,7 @@ INTERCEPTORS: Final[tuple[Interceptor, ...]] = ()
 # Above our own limit, so that a little too much is refused with a reason.
 _WIRE_SLACK_BYTES = 1024 * 1024
 _HANDSHAKE_TIMEOUT_MS = 5_000
+_SEALING_DISK_SHARE = 0.7  # of the quota
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,6 +163,7 @@ class ServerSettings:
     max_connections: int = 32_768
     leader_wait_ms: int = 2_000
     hold_back_ms: int = 250
+    seal_after_ms: int = SEAL_AFTER_MS
     election_timeout_ms: int = 600
     debug: bool = False
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
@@ -262,6 +265,7 @@ class RpcServer:
         self._parts += [one for one in self._services if isinstance(one, Part)]
         self._parts.append(self.history)
         self._parts.append(Evictor(self._state, self.backend.quota, self.leadership, self.proposer))
+        self._parts.append(self._make_sealer())
         if settings.admin_token_hash:
             hashed = settings.admin_token_hash
             self._parts.append(FirstToken(hashed, self._state, self._send_first_token))
@@ -340,6 +344,15 @@ class RpcServer:
 
     def _state(self) -> State:
         return self.state_machine.state
+
+    def _make_sealer(self) -> Sealer:
+        def has_space() -> bool:
+            """Sealing must not cause evictions or a disk alarm."""
+            _, disk = self.backend.quota.usage(self._state(), self.leadership.members.values())
+            return disk.used_bytes < disk.limit_bytes * _SEALING_DISK_SHARE
+
+        loop, after_ms = asyncio.get_running_loop(), self._settings.seal_after_ms
+        return Sealer(self._state, self.clock, self.proposer, loop, after_ms, has_space)
 
     def _spare_bytes(self) -> int:
         status = self.replicator.status()
