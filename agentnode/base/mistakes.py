@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from typing import Final
+from typing import Any, Final
 
 from agentnode.errors import PermanentError
 
@@ -21,16 +21,25 @@ class NotInWorkflowError(PermanentError, RuntimeError):
     """A workflow node was created outside a workflow function."""
 
 
-def not_a_function(method: str, given: object, options: str = "") -> NotAFunctionError:
-    """Return the error for `ctx.step(f(x))` and similar calls."""
+def not_a_function(method: str, given: object, options: str = "") -> TypeError:
+    """Return the error for `ctx.step(f(x))` and similar calls. It is not permanent for None, which
+    may come from a lookup such as `tools.get(name)` that succeeds in the next attempt."""
     name, what = "f", f"a value of type {type(given).__name__}"
     if inspect.iscoroutine(given):
         name, what = given.__name__.replace("__call__", name), "a coroutine"
         given.close()  # or Python also warns that it was never awaited
-    return NotAFunctionError(
+    return (TypeError if given is None else NotAFunctionError)(
         f"ctx.{method} takes a function and its arguments, but got {what}: write"
         f" ctx.{method}({name}, ...{options}) instead of ctx.{method}({name}(...))"
     )
+
+
+def missing_function(*_args: object, **_kwargs: object) -> Any:
+    """Stand in for the None in `ctx.step(None)`, whose failure is recorded like any other."""
+    raise not_a_function("step", None)
+
+
+missing_function.__name__ = "NoneType"  # the name of such a step in existing journals
 
 
 def rate_limit_hint(error: BaseException) -> str:

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 import pydantic
 import pydantic_core
 
-from agentnode.base.mistakes import not_a_function
+from agentnode.base.mistakes import missing_function, not_a_function
 from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
 from agentnode.errors import PermanentError, SideEffectNotDoneError
@@ -117,14 +117,16 @@ def name_of(function: object) -> str:
 
 
 def step_of(
-    function: Callable[..., Any],
+    function: Callable[..., Any] | None,
     args: Sequence[Any] = (),
     kwargs: Mapping[str, Any] = _NO_KEYWORDS,
     key: str | None = None,
     scope: str = "",
 ) -> Call:
     """Return the call of a step inside `scope`. Raises PermanentError if it cannot be recorded."""
-    if not callable(function):
+    if function is None:
+        function = missing_function
+    elif not callable(function):
         raise not_a_function("step", function)
     if key is not None:
         name = identity = check_key(key)

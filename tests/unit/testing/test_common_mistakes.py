@@ -176,3 +176,16 @@ async def test_a_decorator_does_not_hide_an_installed_application(cluster):
     handler = install("shop", "async def run(): json.loads('')", json=json)
     decorated = install("tracer", "async def run(): await handler()", handler=handler)
     assert "shop.py" in (await death_of(cluster, decorated)).last_error
+
+
+async def test_a_failed_lookup_of_a_function_is_recorded_and_retried(cluster):
+    agent = Agent()
+
+    @agent.task()
+    async def use_tool(ctx: Context) -> int:
+        return await ctx.step({2: abs}.get(ctx.attempt), -7)
+
+    cluster.work(agent)
+    handle = await use_tool.submit()
+    assert await handle.result() == 7
+    assert "NoneType:" in (await cluster.client.journal.read(handle.task_id))[0].stored_key
