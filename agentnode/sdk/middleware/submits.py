@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
+from contextlib import suppress
+from typing import Final, TypeVar
+from weakref import WeakSet
+
+import structlog
 
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.current import current_context
@@ -11,13 +15,25 @@ from agentnode.sdk.middleware.chain import Chain, Interrupted, log_failure
 from agentnode.sdk.middleware.layers import bound
 from agentnode.sdk.middleware.operation import Middleware, Operation
 from agentnode.sdk.middleware.scope import AttemptScope, current_scope
+from coord.client import Client, CoordError
 from coord.tracing.baggage import CLEARED, encode_baggage, with_baggage
 
 _T = TypeVar("_T")
 
+_BAGGAGE_LEVEL: Final = 9
+_LEVEL_TIMEOUT_MS: Final = 1_000
+_DROPPED: Final = (
+    f"the cluster drops op.baggage below feature level {_BAGGAGE_LEVEL}: upgrade every node, then"
+    " run `coord cluster level raise`"
+)
+_checked: Final[WeakSet[Client]] = WeakSet()
+
 
 def around_submit(
-    middleware: Sequence[Middleware], name: str, send: Callable[[], Awaitable[_T]]
+    middleware: Sequence[Middleware],
+    name: str,
+    send: Callable[[], Awaitable[_T]],
+    connect: Callable[[], Awaitable[Client]] | None = None,
 ) -> Awaitable[_T]:
     """Call `send` inside the middleware of the agent that declares the task or workflow."""
     if not middleware:
@@ -25,7 +41,23 @@ def around_submit(
     context, scope = current_context(), None
     if context is not None and not context._run.has_ended:
         scope = current_scope.get() or AttemptScope((), context._run)
-    return _submit(middleware, scope, name, lambda baggage: with_baggage(baggage, send()))
+
+    async def send_with(baggage: str) -> _T:
+        if baggage and scope is None and connect is not None:
+            await _check_level(await connect())
+        return await with_baggage(baggage, send())
+
+    return _submit(middleware, scope, name, send_with)
+
+
+async def _check_level(client: Client) -> None:
+    """Warn once per client if its cluster is too old for baggage."""
+    if client in _checked:
+        return
+    _checked.add(client)
+    with suppress(CoordError):  # the submitter may not be allowed to ask
+        if (await client.cluster.level(timeout_ms=_LEVEL_TIMEOUT_MS)).level < _BAGGAGE_LEVEL:
+            structlog.get_logger("agentnode").warning(_DROPPED)
 
 
 async def around_child(scope: AttemptScope, name: str, send: Callable[[str], Awaitable[_T]]) -> _T:
@@ -47,6 +79,8 @@ async def _submit(
         await chain.enter()
         if operation.baggage != inherited:
             baggage = encode_baggage(operation.baggage) or CLEARED
+            if scope is not None and scope.run.held.claim.feature_level < _BAGGAGE_LEVEL:
+                scope.run.warn_once("baggage", _DROPPED)
         else:  # encoding the header of another program again could exceed the limit
             baggage = "" if scope is None else scope.run.held.claim.baggage
         result = await send(baggage)
