@@ -60,9 +60,35 @@ LONG_FOLDERS = tuple(
 )
 # Exceptions, which only `--long` runs
 ON_REQUEST = (
-    # These take minutes.
-    "tests/deploy/test_install_commands.py::*",
+    # Sweeps, load tests and benchmarks
     "tests/adapters/*/test_durability.py::*",
+    "tests/adapters/support_desk/test_desk.py::*",
+    "tests/adapters/support_desk/test_load_test.py::*",
+    "tests/compat/test_etcd_differences.py::*",
+    "tests/compat/test_release_scenarios.py::*",
+    "tests/compat/test_replay.py::*",
+    "tests/compat/test_upgrade.py::*",
+    "tests/deploy/test_prometheus.py::*",
+    "tests/e2e/test_bench.py::*",
+    "tests/e2e/test_chaos_run.py::test_every_nemesis_*",
+    "tests/e2e/test_chaos_run.py::test_no_workflow_is_lost_*",
+    "tests/e2e/test_erase_files.py::test_a_thousand_runs_*",
+    "tests/e2e/test_examples.py::test_customers_lose_nothing_*",
+    "tests/e2e/test_kill_rounds.py::*",
+    "tests/integration/test_agentnode_keeper.py::test_24_handlers_*",
+    "tests/integration/test_lock_waiters.py::*",
+    "tests/integration/test_lost_worker.py::test_only_poison_*",
+    "tests/integration/test_metrics.py::*",
+    "tests/integration/test_refund_tool.py::*",
+    "tests/security/test_floods.py::*",
+    "tests/security/test_fuzzing.py::*",
+    # These download packages or models, or need programs that CI does not install.
+    "tests/adapters/support_desk/test_served.py::test_a_small_real_model_*",
+    "tests/adapters/test_frameworks.py::*",
+    "tests/deploy/test_install_commands.py::*",
+    "tests/deploy/test_systemd_and_image.py::test_the_files_that_the_image_copies_*",
+    "tests/e2e/test_traefik.py::*",
+    "tests/integration/test_backup_seaweedfs.py::*",
 )
 # Compatibility with released programs and data is tested in every run.
 _ALWAYS = re.compile(r"^tests/(compat|golden)/|test_released_|AtLevel\d")
