@@ -129,7 +129,8 @@ def _drain_wakeups() -> None:
 def _handle_all(wakeups: socket.socket, handle_one: Callable[[], None]) -> None:
     try:
         for _ in wakeups.recv(_MAX_WAKEUPS, socket.MSG_PEEK):
-            handle_one()
+            with suppress(RuntimeError):  # the operation's own event loop has closed
+                handle_one()
     except OSError:
         pass  # the loop of another thread took the rest, or gRPC has shut down
 
