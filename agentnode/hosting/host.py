@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import socket
 import sys
+import threading
 import traceback
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
+from os import getpid
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from agentnode.config import WorkerConfig
@@ -17,12 +20,16 @@ from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
 from agentnode.hosting.interrupts import interruptible
+from agentnode.hosting.namesakes import Names
+from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runs import Run, run_of
+from agentnode.hosting.sharing import SharedBlocks
 from agentnode.hosting.threads import DaemonExecutor
 from agentnode.sdk.connections import Connections, start_test_worker
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
+from coord.embedded.directory import directory_of
 from coord.terminal.applications import is_importing_application
 from coord.terminal.systems import is_posix, needs_posix
 
@@ -34,6 +41,7 @@ _TIMEOUTS: Final[dict[str, Any]] = {"drain_timeout_ms": 5_000, "connect_timeout_
 class _Serving(NamedTuple):
     client: Client
     worker: asyncio.Future[None]  # done once the worker has stopped
+    pid: int
 
 
 class Host:
@@ -42,6 +50,8 @@ class Host:
     def __init__(self, registry: Registry, connections: Connections, queue: str) -> None:
         self._registry, self._connections, self._queue = registry, connections, queue
         self._servers: list[_Serving] = []
+        self._shared = SharedBlocks[_Serving](_run_loop)
+        self._store: Path | None = None  # the embedded store that was used last
 
     @asynccontextmanager
     async def serve(self, options: Mapping[str, Any]) -> AsyncIterator[Client]:
@@ -62,21 +72,21 @@ class Host:
         _refuse_to_block()
         run = run_of(self._connections, function, args, kwargs, run_id)
         if self._servers:
-            server = self._servers[-1]
-            work, loop = _finish(run, server), server.worker.get_loop()
-        elif (test := stand_in()) and is_test_cluster(self._connections.connected()):
-            work, loop = self._run(run), test.loop
-        else:
-            # With a factory, the runner leaves the thread's current event loop alone.
-            with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
-                runner.get_loop().set_default_executor(DaemonExecutor(_COROUTINE_SLOTS))
-                return runner.run(interruptible(self._run(run), signal.getsignal(signal.SIGINT)))
-        return asyncio.run_coroutine_threadsafe(work, loop).result()
+            return _finish_from_thread(run, self._servers[-1])
+        queues = tuple(dict.fromkeys((*self._registry.queues, *run.queues)))
+        start = partial(self._serving, {"queues": queues}, is_server=False)
 
-    async def _run(self, run: Run) -> Any:
-        queues = (*self._registry.queues, *run.queues)
-        async with self._serving({"queues": queues}, is_server=False) as server:
-            return await _finish(run, server)
+        async def alone() -> Any:
+            async with start() as server:
+                return await _finish(run, server)
+
+        connected = self._connections.connected()
+        if (test := stand_in()) and is_test_cluster(connected):
+            return asyncio.run_coroutine_threadsafe(alone(), test.loop).result()
+        if threading.current_thread() is threading.main_thread():
+            return _run_loop(alone())
+        with self._shared.use((connected, queues), start) as server:
+            return _finish_from_thread(run, server)
 
     @asynccontextmanager
     async def _serving(
@@ -90,7 +100,7 @@ class Host:
             async with start_test_worker(registry, config):
                 stopped = asyncio.get_running_loop().create_future()
                 try:
-                    yield _Serving(connections.current(), stopped)
+                    yield _Serving(connections.current(), stopped, getpid())
                 finally:
                     stopped.set_result(None)
             return
@@ -106,14 +116,25 @@ class Host:
                 return working(latest, self._config(latest, options), cluster, is_server=is_server)
 
             endpoints, origin = cluster.target
+            names = Names(registry)
             with serving(cluster.target):
-                async with (
-                    Client(endpoints, credentials=origin, namespace=origin.namespace) as client,
-                    connections.served(client),
-                    redeploying(registry, start) as worker,
-                ):
-                    with PauseGuard(client):
-                        yield _Serving(client, worker)
+                async with Client(
+                    endpoints, credentials=origin, namespace=origin.namespace, labels=names.labels
+                ) as client:
+                    if cluster.is_embedded:
+                        self._note_store(directory_of(endpoints[0]))
+                        await names.claim(client)
+                    async with connections.served(client), redeploying(registry, start) as worker:
+                        with PauseGuard(client):
+                            yield _Serving(client, worker, getpid())
+
+    def _note_store(self, store: Path | None) -> None:
+        if self._store not in (None, store):
+            notify(
+                f"using the embedded store in {store} instead of {self._store}, which has the "
+                "earlier runs. To keep one store, set COORD_DIR to an absolute path"
+            )
+        self._store = store
 
     def _config(self, registry: Registry, options: Mapping[str, Any]) -> WorkerConfig:
         given = {name: value for name, value in options.items() if value is not None}
@@ -122,8 +143,24 @@ class Host:
             raise TypeError(f"queues must be a list of names, such as [{queues!r}]")
         kinds = {one.is_async or one.process for one in registry}
         given.setdefault("slots", _THREAD_SLOTS if kinds == {False} else _COROUTINE_SLOTS)
-        name = f"{socket.gethostname()}:{os.getpid()}"
+        name = f"{socket.gethostname()}:{getpid()}"
         return WorkerConfig(tuple(dict.fromkeys(queues)), name=name, **(_TIMEOUTS | given))
+
+
+def _run_loop(work: Awaitable[Any]) -> Any:
+    # With a factory, the runner leaves the thread's current event loop alone.
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        runner.get_loop().set_default_executor(DaemonExecutor(_COROUTINE_SLOTS))
+        return runner.run(interruptible(work, signal.getsignal(signal.SIGINT)))
+
+
+def _finish_from_thread(run: Run, server: _Serving) -> Any:
+    if server.pid != getpid():
+        raise RuntimeError(
+            "this process was forked while its agent's worker was running, which gRPC does not "
+            "support: start processes with the spawn method"
+        )
+    return asyncio.run_coroutine_threadsafe(_finish(run, server), server.worker.get_loop()).result()
 
 
 async def _finish(run: Run, server: _Serving) -> Any:

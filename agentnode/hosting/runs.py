@@ -5,9 +5,11 @@ from __future__ import annotations
 import dataclasses
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from agentnode.hosting.namesakes import belongs_to_namesake
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.retrying import Retrier
@@ -18,7 +20,7 @@ from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.run_specs import ARGUMENTS_LABEL, CONFLICT, RETENTION_MS, digest_of, run_spec
 from agentnode.sdk.workflow import WorkflowFunction
-from coord.client import Client, CoordError, Task, TaskFailedError, WorkflowFailedError
+from coord.client import Client, CoordError, PayloadForm, Task, TaskFailedError, WorkflowFailedError
 
 
 class Run(ABC):
@@ -41,6 +43,8 @@ class Run(ABC):
                     return await self._finish(client, ref, existed)
 
     async def _finish(self, client: Client, ref: Ref, existed: bool) -> Any:
+        if existed and await belongs_to_namesake(client, ref, self._name, self.queues):
+            raise self._conflict(ref)
         retrier = Retrier(client, ref)
         if existed and await retrier.retry():
             notify(f"retrying {self._name} ({ref}), which failed earlier")
@@ -138,12 +142,24 @@ class _WorkflowRun(Run):
         except CoordError as error:
             if error.reason != CONFLICT:
                 raise
-            raise self._conflict(ref) from None
+            if not await self._is_same_call(client, run_id):
+                raise self._conflict(ref) from None
+            return ref, True
         if handle.existed:
             found = await client.workflows.get(run_id, without_nodes=True, omit_large=True)
             if found.digest != self._graph:
                 notify(f"{ref} keeps the graph that it started with; a new id uses the edited one")
         return ref, handle.existed
+
+    async def _is_same_call(self, client: Client, run_id: str) -> bool:
+        """The input may differ only in the order of a set, which changes between processes."""
+        found = await client.workflows.get(run_id, without_nodes=True)
+        for form in (PayloadForm.NAMED, PayloadForm.SINGLE):
+            with suppress(ValueError, TypeError):
+                given = self._function._signature.given_in(found.input, form)
+                if digest_of(given, found.input) == self._digest:
+                    return found.name == self._name
+        return False
 
     async def _result(self, ref_id: str) -> Any:
         handle = self._function.handle(ref_id)

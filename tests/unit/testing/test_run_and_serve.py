@@ -71,6 +71,12 @@ async def test_the_order_of_a_set_does_not_make_another_call(cluster):
     assert list(one) != list(other)
     assert await run(agent, total, one, id="a") == await run(agent, total, other, id="a") == 8
 
+    @agent.workflow()
+    def flow(numbers: set[int]):
+        return total.node(numbers)
+
+    assert await run(agent, flow, one, id="a") == await run(agent, flow, other, id="a") == 8
+
 
 @pytest.mark.parametrize("top", ["parent", "flow", "outer"])
 async def test_a_failed_id_continues_once_the_bug_is_fixed(cluster, top):
