@@ -18,7 +18,7 @@ from bench.scenarios.base import Measure, Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem
 
-PROCESS = [sys.executable, "-m", "bench.clients.fleet_process"]
+PROCESS = [sys.executable, "-m", "bench.apps.fleet_process"]
 HOSTS = 2
 ANSWER_S = 300.0
 NEEDED_BYTES = 2 << 30  # of memory, and of disk space

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import os
 import resource
@@ -122,6 +123,7 @@ async def serve(endpoints: str) -> None:
 
 if __name__ == "__main__":
     configure(level="warning")
+    gc.set_threshold(10_000)  # as `agentnode run` does
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     uvloop.run(serve(sys.argv[1]))
