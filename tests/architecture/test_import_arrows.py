@@ -274,6 +274,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "bench.apps": ("agentnode", "coord.client", "coord.integrations"),
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.codec"),
+    "bench.profiling.bytes_per_object": ("coord.core", "coord.values"),
     "bench.profiling.task_stages": ("coord.client", "coord.core", "coord.codec"),
     "bench.state": (
         "coord.channels",

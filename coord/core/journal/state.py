@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from enum import IntEnum
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -311,6 +311,9 @@ class Entries:
         for serial in self._storage.sealed:
             found += [((serial, at), entry) for at, entry in enumerate(self.of(serial), 1)]
         return found
+
+    def __iter__(self) -> Iterator[EntryId]:
+        return iter([at for at, _ in self.items()])
 
     def values(self) -> list[Entry]:
         return [entry for _, entry in self.items()]
