@@ -10,7 +10,7 @@ from contextlib import nullcontext
 
 import pytest
 import structlog
-from hypothesis import settings
+from hypothesis import Phase, settings
 
 from coord.runtime.gc import building
 from coord.terminal.interrupts import take_interrupts
@@ -106,7 +106,11 @@ async def virtual_time() -> AsyncIterator[None]:
 def pytest_configure(config: pytest.Config) -> None:
     """Let property tests draw the same examples each time, so that a failure says something about
     the change at hand. The long forms search for new ones."""
-    settings.register_profile("suite", derandomize=not config.getoption("--long"), deadline=None)
+    # For a mutant, any failing example will do, and shrinking it can take minutes.
+    phases = [Phase.explicit, Phase.generate] if os.environ.get("TEST_MUTANT") else list(Phase)
+    settings.register_profile(
+        "suite", derandomize=not config.getoption("--long"), deadline=None, phases=phases
+    )
     settings.load_profile("suite")
 
 

@@ -74,7 +74,7 @@ def _ending(code: int | None) -> Ending:
 def _environment(root: Path) -> dict[str, str]:
     """Return an environment in which the copy goes before the installed tree, also in processes
     that tests start."""
-    return {**os.environ, "PYTHONPATH": str(root), "PYTHONHASHSEED": "0"}
+    return {**os.environ, "PYTHONPATH": str(root), "PYTHONHASHSEED": "0", "TEST_MUTANT": "1"}
 
 
 async def check_imports(root: Path) -> None:
