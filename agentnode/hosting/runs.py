@@ -91,7 +91,10 @@ class _TaskRun(Run):
     async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
         # A conflict that is resolved here is not an error for the middleware to report.
         submit = partial(self._submit, client, run_id)
-        return await around_submit(self._function._middleware, self._name, submit)
+        function = self._function
+        return await around_submit(
+            function._middleware, self._name, submit, function._connections.client
+        )
 
     async def _submit(self, client: Client, run_id: str) -> tuple[Ref, bool]:
         spec = dataclasses.replace(self._spec, idempotency_key=run_id)
