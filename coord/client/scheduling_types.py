@@ -40,7 +40,7 @@ class Charges:
 @dataclass(frozen=True, slots=True, init=False)
 class LimitBudget:
     """The amount that may be spent per period of wall-clock time, in whole units of your choice.
-    With a period of 0, the budget never resets."""
+    With a period of 0, the budget never resets. `Budget` is an alias."""
 
     amount: int
     period_ms: int = 0

@@ -943,17 +943,7 @@ LATER_FIELDS: list[tuple[K, Message, Command]] = [
     (
         K.KEEP_ALIVE,
         session_pb2.KeepAliveRequest(
-            session_id=5,
-            report=session_pb2.SlotReport(stuck_task_ids=["t1", "t2"]),
-            load=session_pb2.WorkerLoad(
-                cpu_millicores=1,
-                cpu_capacity_millicores=2,
-                memory_bytes=3,
-                memory_capacity_bytes=4,
-                loop_lag_ms=5,
-                slots=6,
-                limited_by="cpu",
-            ),
+            session_id=5, report=session_pb2.SlotReport(stuck_task_ids=["t1", "t2"])
         ),
         KeepAlive(5, ("t1", "t2")),
     ),
@@ -1413,6 +1403,16 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     paused = task_pb2.HeartbeatRequest(header=HEADER)
     paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)
     first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]
+    load = session_pb2.WorkerLoad(
+        cpu_millicores=1,
+        cpu_capacity_millicores=2,
+        memory_bytes=3,
+        memory_capacity_bytes=4,
+        loop_lag_ms=5,
+        slots=6,
+        limited_by="cpu",
+    )
+    first += [(K.KEEP_ALIVE, session_pb2.KeepAliveRequest(session_id=5, load=load), KeepAlive(5))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

@@ -45,7 +45,7 @@ class Reader:
         resources = dict(one.split("=") for one in given["resource"] or ())
         self._cluster.work(
             self.modules[arguments[0]].agent,
-            slots=given["slots"],
+            slots=int(given["slots"]),
             labels=dict(one.split("=") for one in given["label"] or ()),
             resources={name: int(amount) for name, amount in resources.items()},
         )

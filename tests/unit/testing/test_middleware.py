@@ -3,6 +3,7 @@
 import asyncio
 import re
 import sqlite3
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
@@ -154,6 +155,9 @@ async def test_of_all_interruptions_only_a_timeout_is_an_error(cluster, form, ev
     if not options:
         await (workers.stop() if event == "drain" else handle.cancel())
     await cluster.advance(10)
+    until_s = time.monotonic() + 60
+    while len(seen.ended) < 3 and time.monotonic() < until_s:
+        await cluster.advance(0.01)  # virtual time does not wait for an abandoned thread
     assert seen.errors == [("attempt", repr(TimeoutError(TIMEOUTS[one]))) for one in options]
     assert (closed, len(seen.ended)) == ([form], 3)
 
