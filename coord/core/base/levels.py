@@ -79,7 +79,8 @@ new level. The level never goes down.
               the task count has a reserve; tasks and workflows carry baggage;
               a heartbeat can report a pause, which postpones the attempt's timeouts;
               the tasks of a dead process on an embedded store return without a delay, and those of
-              `agent.run` without a lost lease
+              `agent.run` without a lost lease;
+              idle journals are sealed
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
