@@ -21,6 +21,7 @@ from coord.client import Client, CoordError
 QUEUE = "fleet"
 STEPS = 10
 START_GAP_S = 0.01
+MAX_SUBMITTING = 1_000  # one batch; more would spend their timeout in the client's queue
 GIVE_UP_S = 120.0
 
 agent = Agent()
@@ -46,6 +47,7 @@ class Process:
         self._endpoints = endpoints
         self._workers: dict[Worker, asyncio.Task[None]] = {}
         self._completed = self._lost = 0
+        self._submitting = asyncio.Semaphore(MAX_SUBMITTING)
 
     async def host(self, workers: int, slots: int) -> None:
         """Start workers, each with its own client. Wait until all have connected or exited."""
@@ -93,7 +95,9 @@ class Process:
 
     async def _run(self, step_s: float, steps: int) -> None:
         try:
-            was_lost = await (await fleet_run.submit(step_s, steps)).result()
+            async with self._submitting:
+                handle = await fleet_run.submit(step_s, steps)
+            was_lost = await handle.result()
         except CoordError as error:
             sys.stderr.write(f"run failed: {error!r}\n")
         else:
