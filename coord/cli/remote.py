@@ -162,9 +162,9 @@ async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any
     except TooStaleError as error:
         raise CommandError(str(error)) from error
     except NoLeaderError as error:
-        raise CommandError(
-            f"{await _votes_there(cli) or error} (NO_LEADER)", UNREACHABLE
-        ) from error
+        # An unfinished restore shares this reason, and its own message has the remedy.
+        votes = "" if "being restored" in error.message else await _votes_there(cli)
+        raise CommandError(f"{votes or error} (NO_LEADER)", UNREACHABLE) from error
     except UnavailableError as error:
         raise CommandError(no_node_text(cli, error), UNREACHABLE) from error
 
