@@ -10,7 +10,7 @@ from agentnode.process.metrics import WorkerMetrics
 
 def test_a_disconnected_worker_is_alive_but_not_ready() -> None:
     metrics = WorkerMetrics(1, CollectorRegistry())
-    worker = SimpleNamespace(running=0, stuck=0, is_connected=True)
+    worker = SimpleNamespace(_slots=1, running=0, stuck=0, is_connected=True)
     transport = httpx.WSGITransport(metrics._respond)
     with httpx.Client(transport=transport, base_url="http://worker") as http:
         assert http.get("/readyz").status_code == 503

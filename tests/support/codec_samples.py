@@ -1412,7 +1412,7 @@ def all_samples() -> list[tuple[K, Message, Command]]:
         slots=6,
         limited_by="cpu",
     )
-    first += [(K.KEEP_ALIVE, session_pb2.KeepAliveRequest(session_id=5, load=load), KeepAlive(5))]
+    first += [(K.KEEP_ALIVE, session_pb2.KeepAliveRequest(session_id=6, load=load), KeepAlive(6))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 
