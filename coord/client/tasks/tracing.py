@@ -90,4 +90,4 @@ def _context_of(span: Span | None) -> TraceContext | None:
     baggage = outgoing_baggage.get()
     if not traceparent and not baggage:
         return None
-    return TraceContext(traceparent=traceparent, tracestate=tracestate, baggage=baggage)
+    return TraceContext(traceparent=traceparent, tracestate=tracestate, baggage=baggage or None)
