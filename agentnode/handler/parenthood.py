@@ -43,9 +43,9 @@ class _Attempt:
     def __enter__(self) -> None:
         current_parent.set(self)
 
-    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self.ended = True  # for the background tasks that it leaves behind
-        runs_again = error is not None and not isinstance(error, TaskRestarting | PermanentError)
+        runs_again = kind is not None and not issubclass(kind, TaskRestarting | PermanentError)
         if self.has_unkeyed_submit and runs_again:
             self.warn_of_duplicates()
 
