@@ -303,6 +303,7 @@ async def test_a_work_stream_neither_ends_nor_watches_a_foreign_lease() -> None:
         heard: list[Any] = []
         fields = work_pb2.WorkerMessage.DESCRIPTOR.fields
         requests = [one.name for one in fields if one.message_type and one.name != "hello"]
+        requests.remove("load")  # a report about the stream's own session, with no task in it
         for number, name in enumerate([one for one in requests if one != "emit"], 1):
             request = {"header": {"session_id": session, "sequence": number}, "items": [held]}
             await stream.write(work_pb2.WorkerMessage(**{name: request}).SerializeToString())

@@ -58,7 +58,7 @@ class Project(Shell):
         if name == "run":
             agent, count = self.load(options["module"]).agent, options["processes"]
             self.workers.append(
-                self.cluster.work(agent, workers=count, slots=options["slots"], queues=queues)
+                self.cluster.work(agent, workers=count, slots=int(options["slots"]), queues=queues)
             )
         else:
             runner = ExecRunner(options["command"], dialogue=options["dialogue"])
