@@ -40,12 +40,20 @@ def test_each_long_process_test_runs_in_one_share():
     assert selected(long, 0, marker="long", long=True) == long
 
 
+def test_other_slow_tests_run_in_every_second_share():
+    halved = [f"tests/e2e/test_{number}.py::test_one" for number in range(20)]
+    always = [f"tests/{name}/test_any.py::test_one" for name in ("compat", "combination")]
+    even, odd = selected(halved + always, 0), selected(halved + always, 1)
+    assert sorted(even + odd) == sorted(halved + always * 2)
+    assert min(len(even), len(odd)) > len(always)
+
+
 def test_a_file_has_the_same_share_when_it_runs_alone() -> None:
     together = selected(["tests/unit/chaos/test_broken.py::test_one", *FAMILY], 1)
     assert [one for one in together if one in FAMILY] == selected(FAMILY, 1)
 
 
-def test_only_listed_slow_tests_rotate_and_only_on_request() -> None:
+def test_only_slow_tests_rotate_and_only_on_request() -> None:
     assert selected(FAMILY, None) == FAMILY
     assert selected(FAMILY, 0, long=True) == FAMILY
     assert selected(FAMILY, 0, marker="integration") == FAMILY

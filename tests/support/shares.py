@@ -1,7 +1,7 @@
 """A pytest plugin that runs one share of the expensive test families: `--share COMMIT`.
 
-A share has a part of the listed `slow` tests and a smaller part of the `long` process tests.
-`--long` overrides it."""
+A share has a quarter of the listed `slow` families, half of most other `slow` tests, and a few
+`long` process tests. `--long` overrides it."""
 
 from __future__ import annotations
 
@@ -92,6 +92,8 @@ ON_REQUEST = (
 )
 # Compatibility with released programs and data is tested in every run.
 _ALWAYS = re.compile(r"^tests/(compat|golden)/|test_released_|AtLevel\d")
+# These are not halved, because almost any change can break them.
+_UNHALVED = ("tests/architecture/", "tests/combination/", "tests/unit/docs/")
 
 
 def share_of_commit(commit: str) -> int:
@@ -115,6 +117,13 @@ def assign_shares(test_ids: Iterable[str]) -> dict[str, int]:
             shares[test_id] = (crc32(file.encode()) + seen[file]) % SHARES
             seen[file] += 1
     return shares
+
+
+def _is_in_other_half(test_id: str, chosen: int) -> bool:
+    """Whole files take turns, so that their fixtures are built in only one half."""
+    if _ALWAYS.search(test_id) or test_id.startswith(_UNHALVED):
+        return False
+    return crc32(test_id.partition("::")[0].encode()) % 2 != chosen % 2
 
 
 def assign_long_shares(test_ids: Iterable[str]) -> dict[str, int]:
@@ -148,12 +157,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     chosen = _chosen(config)
     if chosen is None:
         return
-    shares = assign_shares(
+    slow = [
         item.nodeid
         for item in items
         if item.get_closest_marker("slow") and not item.get_closest_marker("long")
-    )
+    ]
+    shares = assign_shares(slow)
     others = {test_id for test_id, share in shares.items() if share != chosen % SHARES}
+    others.update(one for one in slow if one not in shares and _is_in_other_half(one, chosen))
     long = [item.nodeid for item in items if item.get_closest_marker("long")]
     long_shares = assign_long_shares(long)
     others.update(test_id for test_id in long if long_shares.get(test_id) != chosen)
@@ -165,7 +176,4 @@ def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
     if (chosen := _chosen(config)) is not None:
-        terminalreporter.line(
-            f"ran 1/{SHARES} of the slow families and 1/{LONG_SHARES} of the long process tests: "
-            f"--share={chosen:02x}"
-        )
+        terminalreporter.line(f"ran a share of the slow and long tests: --share={chosen:02x}")
