@@ -122,6 +122,8 @@ def _drain_wakeups() -> None:
             for loops in gc.get_referents(poller):
                 if isinstance(loops, dict) and loop in loops:
                     wakeups = loops[loop].read_socket
+                    if wakeups.fileno() < 0:
+                        continue  # gRPC shut this poller down, and its thread has yet to exit
                     reader = partial(_handle_all, wakeups, partial(poller._handle_events, loop))
                     contextvars.Context().run(loop.add_reader, wakeups, reader)
 

@@ -235,6 +235,9 @@ class _DevCluster:
         others = [announcer, asyncio.create_task(self._stopping.wait())]
         all_gone = asyncio.gather(*keepers)
         try:
+            await asyncio.wait((all_gone, *others), return_when=asyncio.FIRST_COMPLETED)
+            if announcer.done():
+                announcer.result()  # without this, a failure would look like an endless start
             await asyncio.wait((all_gone, others[-1]), return_when=asyncio.FIRST_COMPLETED)
             if self._stopping.is_set():
                 return 0

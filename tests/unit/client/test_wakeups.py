@@ -7,6 +7,7 @@ import contextlib
 import gc
 import socket
 import threading
+from types import MethodType, SimpleNamespace
 
 import grpc.aio
 import pytest
@@ -16,7 +17,7 @@ from coord import channels
 
 async def has_backlog() -> bool:
     """Queue wakeups as gRPC's poller does, and return whether a few turns leave any of them."""
-    (thread,) = [one for one in threading.enumerate() if "_poll_wrapper" in one.name]
+    *_, thread = [one for one in threading.enumerate() if "_poll_wrapper" in one.name]
     parts = gc.get_referents(thread._target.__self__)
     reading, writing = [one for one in parts if isinstance(one, socket.socket)]
     writing.send(b"x" * 200)
@@ -44,3 +45,22 @@ async def test_a_server_consumes_all_wakeups():
         assert not await has_backlog()
     finally:
         await server.stop(None)
+
+
+async def test_a_channel_opens_while_the_previous_poller_is_exiting(tmp_path):
+    class PollerCompletionQueue:
+        __slots__ = ("_handle_events", "_loops")
+
+    with socket.socket() as closed:
+        previous = PollerCompletionQueue()
+    previous._handle_events = pytest.fail
+    previous._loops = {asyncio.get_running_loop(): SimpleNamespace(read_socket=closed)}
+    may_exit = threading.Event()
+    thread = threading.Thread(target=MethodType(lambda _: may_exit.wait(), previous))
+    thread.start()
+    try:
+        async with channels.aio_channel(f"unix:{tmp_path}/unused"):
+            assert not await has_backlog()
+    finally:
+        may_exit.set()
+        thread.join()
