@@ -261,7 +261,7 @@ def _subject(command: DecideApproval) -> str:
     return f"{command.task_id} {'approve' if command.approve else 'reject'} {command.name}"
 
 
-COMMANDS: Final = (
+COMMANDS: Final[tuple[CommandSpec, ...]] = (
     CommandSpec(
         RequestApproval,
         _request,

@@ -96,7 +96,7 @@ def _is_audited(command: SetTaskPriority) -> bool:
     return True
 
 
-SET_PRIORITY: Final = CommandSpec(
+SET_PRIORITY: Final[CommandSpec] = CommandSpec(
     SetTaskPriority,
     _set,
     access=Access("coord.v1.Tasks/SetPriority", SUBMITS, _subject, audited=_is_audited),
