@@ -41,10 +41,11 @@ class Growth:
         self.disk: Counter[str] = Counter()
         journals = journal_of(state)
         rows, sealed = journals.tables()
+        excluded = (*_NOT_CHARGED, rows.name, sealed.name)
         self._meters = [
             _Meter(self, one, partial(_row_in, one))
             for one in state.tables()
-            if one.name not in (*_NOT_CHARGED, rows.name, sealed.name)
+            if one.name not in excluded
         ]
         self._meters.append(_Meter(self, rows, journals.entries.row))
         self._sealed, self._unsealing = sealed, _Unsealing(self._meters[-1])

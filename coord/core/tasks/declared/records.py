@@ -14,8 +14,9 @@ from coord.records import dataclass
 TYPES_LEVEL: Final = 9
 NO_OPTIONS: Final = TaskSpec("", b"")
 UNDECLARABLE: Final = ("queue", "type", "payload", "payload_form", "idempotency_key")
+_NOT_SCALARS: Final = (*UNDECLARABLE, "labels", "needs")
 _SCALARS: Final[tuple[str, ...]] = tuple(
-    [one.name for one in fields(TaskSpec) if one.name not in (*UNDECLARABLE, "labels", "needs")]
+    [one.name for one in fields(TaskSpec) if one.name not in _NOT_SCALARS]
 )
 
 CatalogKey = tuple[str, str, str]
