@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import os
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
@@ -20,6 +21,7 @@ def launch(url: str) -> Workflows:
     dbos: Any = importlib.import_module("dbos").DBOS
     config = {
         "name": "bench",
+        "executor_id": str(os.getpid()),  # or a process would recover another's workflows
         "system_database_url": url,
         "sys_db_pool_size": CHAINS,
         "log_level": "ERROR",

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from bench.report.results import REFERENCE, Results, Row
 from bench.scenarios import agent_run, floor, load, workflows
 from bench.scenarios.base import Scenario
+from bench.scenarios.concurrency import active_agents
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,7 @@ class Headline:
     less: bool = False
 
 
+ACTIVE = Headline("Most active agents", active_agents.NAME, active_agents.MOST, "agents")
 AGENTS_SMALL = Headline("Agent runs, 100 B steps", agent_run.NAME, agent_run.SMALL)
 AGENTS_LARGE = Headline("Agent runs, 32 KB steps", agent_run.NAME, agent_run.LARGE)
 AGENT_ALONE = Headline(

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from bench.report.figures import (
+    ACTIVE,
     AGENT_ALONE,
     AGENTS_LARGE,
     AGENTS_SMALL,
@@ -58,6 +59,8 @@ DEFAULT_LOAD = "default settings, 200 s"
 STEADY_LOAD = "retention of 60 s, 600 s"
 SUSPENDED = (agent_storage.SUSPENDED, "10,000 tasks", "memory_mb")
 BLOB_DELAY = (blobs.NAME, blobs.ONE_UPLOAD, "delay_p99_ms")
+FLEET = ("fleet", "1,000 workers with one slot")
+OVERLOAD = ("overload", "twice the capacity", "kept_percent")
 SUSTAINED_S = 1_800
 SUSTAINED_RATE = 1_157
 KILLS = 100
@@ -251,6 +254,16 @@ FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True),
 }
 CLAIMS: tuple[Claim, ...] = (
+    _ratio(0, ACTIVE, "restate", 5),
+    *[
+        _value(0, f"1,000 workers, leader killed: {what}", (*FLEET, figure), bound, unit)
+        for what, figure, bound, unit in (
+            ("20 s runs finished", "finished_s", 35, "s"),
+            ("leases lost", "lost_leases", 0, ""),
+            ("workers exited", "exited_workers", 0, ""),
+        )
+    ],
+    _value(0, "Throughput at twice the capacity", OVERLOAD, 80, "%", at_most=False),
     _ratio(0, AGENTS_SMALL, "restate", 5),
     _ratio(0, AGENTS_LARGE, "restate", 3),
     _ratio(0, AGENT_ALONE, "restate", 1 / 0.35),

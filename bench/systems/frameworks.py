@@ -110,9 +110,6 @@ class DbosSystem(_Framework[PostgresSystem]):
         """Run nothing."""
         yield {}
 
-    def agent_worker_counts(self, slots: int, cores: int) -> range:
-        return range(1, 2)
-
 
 class ProcrastinateSystem(_Framework[PostgresSystem]):
     """Procrastinate over PostgreSQL with two synchronous standbys, with coroutine tasks in up to

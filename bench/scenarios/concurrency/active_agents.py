@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from statistics import mean
 
 from bench.apps.agent_work import STEPS
 from bench.harness.bench import Bench, Metrics
@@ -47,6 +49,18 @@ def added_delay(outcome: Outcome, run_s: float) -> Metrics:
         "added_p99_ms": p99_ms - run_s * 1000,
         "unfinished": outcome.unfinished,
     }
+
+
+def combined(outcomes: Sequence[Outcome]) -> Outcome:
+    """Merge the outcomes of callers with equal loads, averaging their percentiles."""
+    timed = [one.latencies for one in outcomes if one.latencies]
+    return Outcome(
+        sum(one.units for one in outcomes),
+        outcomes[0].seconds,
+        sum(one.operations for one in outcomes),
+        {name: mean(one[name] for one in timed) for name in (timed[0] if timed else ())},
+        unfinished=sum(one.unfinished for one in outcomes),
+    )
 
 
 def search(trial: Trial) -> list[Metrics]:
@@ -106,26 +120,33 @@ def _trial(bench: Bench, system: System, agents: int, workers: int) -> Metrics:
         def used() -> dict[str, float]:
             return {role: cpu_seconds(pids) for role, pids in roles.items() if pids}
 
-        job = agent_job(
-            bench,
-            own,
-            payload_bytes=_OUTCOME_BYTES,
-            model_call_s=bench.timing.model_call_s,
-            rate=agents / run_s,
-            warmup_s=0.0,
-            duration_s=2 * run_s,
-        )
-        outcome, load = bench.watch(own, job, lambda: before.update(used()))
+        callers = 1 if worker_pids else workers  # DBOS runs workflows in the calling process
+        jobs = [
+            agent_job(
+                bench,
+                own,
+                payload_bytes=_OUTCOME_BYTES,
+                model_call_s=bench.timing.model_call_s,
+                rate=agents / run_s / callers,
+                warmup_s=0.0,
+                duration_s=2 * run_s,
+                seed=1 + number,
+            )
+            for number in range(callers)
+        ]
+        with ThreadPoolExecutor(callers) as pool:
+            others = [pool.submit(bench.watch, own, job) for job in jobs[1:]]
+            parts = [bench.watch(own, jobs[0], lambda: before.update(used()))]
+            parts += [other.result() for other in others]
         cpu_s = {role: after - before[role] for role, after in used().items()}
-    found = {"agents": agents, "workers": len(worker_pids) and workers} | added_delay(
-        outcome, run_s
-    )
+    outcome = combined([outcome for outcome, _ in parts])
+    found = {"agents": agents, "workers": workers} | added_delay(outcome, run_s)
     if outcome.operations and not outcome.unfinished:
-        cpu_s["caller"] = load["client_cpu_s"]
+        cpu_s["caller"] = sum(load["client_cpu_s"] for _, load in parts)
         if "leader" in cpu_s:
             cpu_s["servers"] = cpu_s["leader"] + cpu_s.get("followers", 0.0)
         else:  # PostgreSQL's backends have exited with the caller
-            cpu_s["servers"] = load["server_cpu_s"]
+            cpu_s["servers"] = max(load["server_cpu_s"] for _, load in parts)
         steps = STEPS * outcome.operations
         found |= {f"{role}_us": 1e6 * seconds / steps for role, seconds in cpu_s.items()}
     return found

@@ -57,3 +57,11 @@ def test_the_plot_has_a_rising_curve_for_each_system():
 def test_a_directory_without_the_product_is_not_measured_as_this_version(tmp_path):
     with pytest.raises(NotAvailableError, match="not a checkout"):
         CheckoutSystem(tmp_path).check()
+
+
+def test_a_caller_that_finishes_nothing_fails_the_trial():
+    fast = Outcome(50, 20, 100, {"p50_ms": 10_100, "p99_ms": 10_400})
+    slow = Outcome(50, 20, 100, {"p50_ms": 10_300, "p99_ms": 10_800})
+    stuck = Outcome(0, 20, 0, {}, unfinished=100)
+    assert active.added_delay(active.combined([fast, slow]), 10) == figures(600, added_p50_ms=200)
+    assert not active.keeps_up(active.added_delay(active.combined([fast, stuck]), 10))
