@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ast
 import os
+import re
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +23,7 @@ REQUIRES = ["mypy[mypyc]>=1.14", "sortedcontainers>=2.4", "types-protobuf>=5.29"
 CORE = Path("coord") / "core"
 CODEC = ("envelope", "lookup", "shape", "tasks/specs", "tasks/commands")  # used by every task
 COPY = Path("build") / "sources"
+STANDARD_IMPORTS = "from dataclasses import dataclass; from typing import NamedTuple"
 RECORD = "dataclass(slots=True)"
 
 
@@ -77,8 +79,8 @@ def extensions() -> list[Extension]:
     paths += [COPY / "coord" / "codec" / f"{name}.py" for name in CODEC]
     for path in paths:
         source = path.read_text(encoding="utf-8")
-        # mypyc supports only the standard decorator.
-        source = source.replace("from coord.records import", "from dataclasses import")
+        # mypyc supports only the standard data classes and named tuples.
+        source = re.sub(r"(?m)^from coord\.records import .*", STANDARD_IMPORTS, source)
         path.write_text(with_constructors(source), encoding="utf-8")
     # The packages that other modules need are not installed while this is built.
     sources = ["--follow-imports=silent", *map(str, paths)]
