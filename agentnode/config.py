@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import timedelta
 from typing import Any, TypeVar
 
 from agentnode.base.durations import to_ms
+from coord.records import dataclass
 
 # The longest that an event loop with other tasks on it may be silent: so many leases, and at least
 # so long.

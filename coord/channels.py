@@ -13,7 +13,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -21,6 +21,7 @@ import grpc
 import grpc.aio
 
 from coord.embedded.sockets import endpoint_of, short_path, socket_of
+from coord.records import dataclass
 from coord.security.identity import NODE_NAME
 from coord.security.proxies import host_of, is_loopback, proxy_for
 

@@ -12,8 +12,9 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Final
+
+from coord.records import dataclass
 
 BURST: Final = 5
 INTERVAL_S: Final = 10.0

@@ -13,7 +13,7 @@ import random
 import uuid
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Any, cast
 
@@ -44,6 +44,7 @@ from coord.client.journal_types import CHANGED_REASON
 from coord.durations import backoff
 from coord.pb.task_pb2 import Restart
 from coord.pointers import MAX_INLINE_BYTES
+from coord.records import dataclass
 
 _BACKOFF_FIRST_S = 0.05
 _BACKOFF_MAX_S = 2.0

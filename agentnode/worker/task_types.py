@@ -12,7 +12,6 @@ import hashlib
 import inspect
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 import structlog
@@ -26,6 +25,7 @@ from coord.client import Client, InvalidArgumentError, NotFoundError, Permission
 from coord.client.deployments import declaring
 from coord.client.tasks.task_types import declare_types
 from coord.pb import task_type_pb2 as pb
+from coord.records import dataclass
 
 _RETRY_S: Final = 0.5
 _OLD_CLUSTER_S: Final = 5.0

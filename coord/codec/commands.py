@@ -9,7 +9,7 @@ so a DecodeError there means damage.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 from google.protobuf.message import Message
@@ -20,6 +20,7 @@ from coord.codec.row import KindRow
 from coord.codec.shape import check_bytes, check_counts
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
+from coord.records import NamedTuple
 
 Decode = Callable[[int, bytes], Command]
 

@@ -7,7 +7,7 @@ that a reference needs, and applying the entry neither decompresses nor hashes a
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.codec.errors import DecodeError, ValueDamagedError
 from coord.codec.values import checked_plain
@@ -15,6 +15,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.values import KEY_BYTES, ZSTD, Compressed, key_of
 from coord.core.batch import Command
 from coord.pointers import MARK
+from coord.records import NamedTuple
 
 MIN_PLAIN_BYTES: Final = 1_024
 """A compressed value always becomes a reference, and smaller ones must stay inline."""

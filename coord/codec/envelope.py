@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgpack
 
@@ -20,6 +20,7 @@ from coord.codec.errors import DecodeError, UnknownCommandError
 from coord.codec.principal import principal_in
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.batch import Batch, Request
+from coord.records import NamedTuple
 
 VERSION: Final = 1
 _CACHE_BYTES: Final = 16 * 1024 * 1024  # the decoded requests take about the same again

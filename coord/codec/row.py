@@ -11,7 +11,7 @@ import importlib
 import pkgutil
 from collections.abc import Callable, Iterator
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 from google.protobuf.message import Message
@@ -24,6 +24,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.batch import Command
 from coord.core.domains import REGISTRY
+from coord.records import NamedTuple
 
 
 class KindError(Exception):

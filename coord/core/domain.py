@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sized
 from dataclasses import field
-from typing import Any, NamedTuple
+from typing import Any
 
 from coord.core.base.access import Access
 from coord.core.base.bounds import Check
@@ -23,7 +23,7 @@ from coord.core.base.values import VALUES_LEVEL, Compressed
 from coord.core.batch import Reply
 from coord.core.sessions.state import LetGo
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 MakeTables = Callable[[Limits, Mapping[str, Any]], Any]
 """A function that creates the tables of a domain: an object whose `tables()` lists the tables with

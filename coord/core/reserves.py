@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import ISOLATION_LEVEL
 from coord.core.base.invariants import invariant
@@ -22,6 +22,7 @@ from coord.core.scheduling.declarations import MAX_DECLARED_BYTES
 from coord.core.scheduling.versions import MAX_ALL_VERSIONS, MAX_VERSIONS
 from coord.core.state import State
 from coord.core.workflows.state.tables import flow_tables
+from coord.records import NamedTuple
 
 _ROW_BYTES: Final = 400
 _Key = tuple[str, bytes]  # the pool, and a digest of the record's key

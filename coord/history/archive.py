@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequen
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgpack
 
@@ -24,6 +24,7 @@ from coord.history.history import History
 from coord.history.pages import Page, PageReader, Wanted
 from coord.history.records import HELD, Copied, DamagedError, unsealed
 from coord.history.store import ERRORS, Batch, Store
+from coord.records import NamedTuple
 from coord.runtime import errors
 from coord.runtime.state_copy import ReadValues
 from coord.values.front import Values

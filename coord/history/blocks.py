@@ -8,11 +8,12 @@ and a list of the members, and its body is a list too. An erased task is None in
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
 from coord.history.records import Head, LeaseEnd
+from coord.records import NamedTuple
 
 MAX_TASKS: Final = 64
 _MAX_VALUE_BYTES: Final = 2_048  # of one task, so that a block is quick to read and to rewrite

@@ -6,12 +6,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import astuple, field
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgpack
 
 from coord.history.records import sealed, unsealed
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _MAX_GAPS: Final = 100
 _JOINED_MS: Final = 2_000  # gaps of one reason that are closer than this become one

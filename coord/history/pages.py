@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgpack
 
@@ -11,6 +11,7 @@ from coord.history.catalog import Gap
 from coord.history.records import Copied, sealed, unsealed
 from coord.history.segment import Segment
 from coord.history.store import Store
+from coord.records import NamedTuple
 
 _PAGE_ROWS: Final = 1_000
 _PAGE_BYTES: Final = 512 * 1024

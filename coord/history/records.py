@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from zlib import crc32
 
 import msgpack
@@ -18,6 +18,7 @@ import msgpack
 from coord.codec.values import ref_unpacker
 from coord.core.base.request import Labels
 from coord.core.base.values import KEY_BYTES, Value
+from coord.records import NamedTuple
 
 TASK: Final = "task"
 WORKFLOW: Final = "workflow"

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.workflows.queries.views import WorkflowInfo
 from coord.history.records import WORKFLOW, Head, WorkflowBody
 from coord.history.segment import Conditions, Segment, Stored
 from coord.history.store import Store
 from coord.history.terms import Filter, folded, query_of, term
+from coord.records import NamedTuple
 
 MAX_EXAMINED: Final = 30_000
 """The candidates that one call examines, so that a search cannot hold up the writes for long."""

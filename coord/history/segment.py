@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgpack
 
@@ -21,6 +21,7 @@ from coord.core.tasks.records import serial_of
 from coord.history.blocks import REACH, heads_in, without
 from coord.history.records import HELD, Copied, DamagedError, Head, Row, sealed, unsealed
 from coord.history.terms import erasure_query, error_terms
+from coord.records import NamedTuple
 
 _FORMAT: Final = 2
 _PAGE_BYTES: Final = 4_096

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 import structlog
 
@@ -22,7 +22,7 @@ from coord.history.records import HELD, Copied, DamagedError, Row
 from coord.history.segment import Segment, is_damage
 from coord.history.terms import folded
 from coord.history.values import MIN_VALUE_BYTES
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 T = TypeVar("T")
 

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.request import Labels
 from coord.core.history.state import Erasure
 from coord.core.history.state import term as term  # noqa: PLC0414 - exported
 from coord.history.records import STATES, TASK
+from coord.records import NamedTuple
 
 _HAS_ERROR: Final = "e"
 _MAX_TRIGRAMS: Final = 32  # of one query; the candidates are compared with the whole text anyway

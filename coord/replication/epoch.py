@@ -13,8 +13,9 @@ node keeps the latest one that it hears of.
 from __future__ import annotations
 
 import hashlib
-from typing import Final, NamedTuple
+from typing import Final
 
+from coord.records import NamedTuple
 from coord.wal import Founders, JoinState, Standing
 
 RANDOM_BITS: Final = 29  # of an incarnation, below the Unix time in seconds

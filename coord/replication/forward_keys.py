@@ -10,7 +10,9 @@ import hashlib
 import hmac
 import secrets
 from collections.abc import Collection
-from typing import Final, NamedTuple
+from typing import Final
+
+from coord.records import NamedTuple
 
 KEY_CHARS: Final = 64  # of the hexadecimal text
 

@@ -15,7 +15,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 import structlog
@@ -31,6 +31,7 @@ from coord.core.auth.state import auth_tables
 from coord.core.base.access import ANONYMOUS, INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.state import State
 from coord.ratelimit import LogLimiter, Rates
+from coord.records import NamedTuple
 from coord.replication.forward_keys import ForwardKeys
 from coord.rpc.call import (
     FORWARD_KEY_KEY,

@@ -12,7 +12,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field
 from enum import Enum
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 from urllib.parse import unquote
 
 from google.protobuf.message import DecodeError, Message
@@ -20,7 +20,7 @@ from google.protobuf.message import DecodeError, Message
 from coord.core.base.access import ANONYMOUS, Needs, Principal
 from coord.core.base.bounds import check_namespace
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 from coord.rpc.status import refusal
 from coord.rpc.streams.answer_room import AnswerRoom, NoRoomError, Reader
 from coord.runtime import errors

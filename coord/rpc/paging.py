@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from google.protobuf.message import Message
 
 from coord.core.base.paging import Step
+from coord.records import NamedTuple
 from coord.rpc.value_reads import ValueReader
 
 # The size at which a page ends and reports that there are more items. A larger item gets a page of

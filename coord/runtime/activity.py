@@ -9,12 +9,12 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.names import Name
 from coord.core.base.request import Event
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 from coord.runtime.parts import Part
 
 STEP_MS: Final = 5_000

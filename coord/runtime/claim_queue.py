@@ -21,12 +21,13 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence, Set
-from typing import Any, Final, Generic, NamedTuple, Protocol
+from typing import Any, Final, Generic, Protocol
 
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.match import Matched
+from coord.records import NamedTuple
 from coord.runtime.scheduler import Outcome, OutcomeT, Scheduler, Timer
 from coord.runtime.sliced_calls import SlicedCalls
 

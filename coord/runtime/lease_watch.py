@@ -10,7 +10,7 @@ not applied here yet does not count as a loss.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple, cast
+from typing import Final, cast
 
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, EventKind
@@ -19,6 +19,7 @@ from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.queries.views import grace_of
 from coord.core.workflows.state.records import WorkflowEvent
+from coord.records import NamedTuple
 
 _NEWS: Final = frozenset({EventKind.TASK_LEASE_LOST, WorkflowEvent.TASK_ENDING})
 

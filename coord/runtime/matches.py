@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from coord.codec.tasks.commands import TaskKind, match_request
 from coord.core.base.access import ANONYMOUS, Principal
@@ -13,6 +13,7 @@ from coord.core.domains import cost_us
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.records import NamedTuple
 from coord.replication.port import ReplicationError
 from coord.runtime.claim_queue import Claimant
 from coord.runtime.errors import CallError

@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Collection
 from enum import StrEnum
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.auth.state import auth_tables
 from coord.core.base.names import DEFAULT_NAMESPACE
@@ -30,6 +30,7 @@ from coord.core.domains import REGISTRY, state_size
 from coord.core.growth import Growth
 from coord.core.state import State
 from coord.core.tasks.extensions import DISK, MEMORY
+from coord.records import NamedTuple
 from coord.replication.port import Member
 
 MIN_RESERVE_BYTES: Final = 64 * 1024 * 1024

@@ -27,9 +27,9 @@ from __future__ import annotations
 
 import posixpath
 from enum import IntEnum
-from typing import Any, NamedTuple
+from typing import Any
 
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 from coord.wal.errors import DiskFullError, StorageDamagedError
 from coord.wal.filesystem import FileSystem
 from coord.wal.io import (

@@ -6,7 +6,7 @@ import math
 import threading
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
@@ -16,6 +16,7 @@ from agentnode.replay.hints import differ_in_unchanged_code, outermost_code, sta
 from agentnode.replay.history import History
 from agentnode.replay.marks import scope_mark
 from agentnode.replay.slots import Slot
+from coord.records import dataclass
 
 
 @dataclass(slots=True, eq=False)

@@ -12,7 +12,6 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from coord.client.session import TOO_MANY
@@ -30,6 +29,7 @@ from coord.client.transport.errors import (
     UnavailableError,
 )
 from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
+from coord.records import dataclass
 
 MAX_BATCH_ITEMS = 1_000
 MAX_BATCH_BYTES = 2 * 1024 * 1024

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from coord import clock
@@ -33,6 +32,7 @@ from coord.client.transport.errors import (
 from coord.client.transport.retry import SHARED_CALL_GRACE_S, Caller, Deadline, latest
 from coord.client.types import ClaimedTask
 from coord.pb import task_pb2 as pb
+from coord.records import dataclass
 
 MAX_CLAIM_TASKS = 1_000
 MIN_POLL_TIMEOUT_MS = 2_000

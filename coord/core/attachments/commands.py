@@ -5,7 +5,7 @@ A named blob has the access rules of the key with the same name."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.attachments.state import BlobTables, check, make_tables, rebuild, tables_size
 from coord.core.base.access import ISOLATION_LEVEL, Access, Need, Span, Thing, Verb, only
@@ -33,7 +33,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.operations.common import span_of_workflow, workflow_here
 from coord.core.workflows.state.records import TERMINAL
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES, MAX_VALUE_BYTES, pointer_to
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _HASHED_BYTES_A_US: Final = 400
 

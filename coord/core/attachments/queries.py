@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any
 
 from coord.core.attachments.state import blob_tables
 from coord.core.base.paging import STEP_ROWS
@@ -21,6 +21,7 @@ from coord.core.workflows.errors import workflow_not_found
 from coord.core.workflows.state.records import is_handler
 from coord.core.workflows.state.tables import find_workflow
 from coord.pointers import parse
+from coord.records import NamedTuple
 
 
 class BlobInfo(NamedTuple):

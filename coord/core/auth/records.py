@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import field
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Span
 from coord.core.base.table import GivenRow, Row
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 ALL_NAMESPACES: Final = "*"
 _TOKEN_PREFIX: Final = "k"

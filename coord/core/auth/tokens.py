@@ -6,7 +6,7 @@ creates has the same roles or fewer, and ends with it."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.auth import legacy
 from coord.core.auth.errors import (
@@ -44,7 +44,7 @@ from coord.core.domain import CommandSpec, always
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.records import serial_of
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _HASH_BYTES: Final = 32
 _HEXADECIMAL: Final = frozenset("0123456789abcdef")

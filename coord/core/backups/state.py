@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.limits import Limits
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.state import State
+from coord.records import NamedTuple
 
 BACKUPS_LEVEL: Final = 8
 _KEY: Final = 0

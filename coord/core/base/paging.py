@@ -6,9 +6,10 @@ between them, so that a filter with few matches does not block other work."""
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.limits import Limits
+from coord.records import NamedTuple
 
 DEFAULT_LIST_ITEMS: Final = 100
 STEP_ROWS: Final = 2_000

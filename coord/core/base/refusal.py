@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import NamedTuple
 
 from coord.core.base.access import Thing, Verb
+from coord.records import NamedTuple
 
 
 class Reason(StrEnum):

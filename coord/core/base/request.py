@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from enum import Enum, IntEnum
-from typing import Any, NamedTuple
+from typing import Any
 
 from coord.core.base.names import Name
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from hashlib import blake2b
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 from zlib import crc32
 
 from coord.core.base.invariants import InvariantViolation, invariant
+from coord.records import NamedTuple
 
 VALUES_LEVEL: Final = 8
 """The feature level from which the state holds references."""

@@ -8,14 +8,14 @@ same content. Later entries remove the blobs of purged owners and the chunks of 
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import Value, size_of
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 BLOBS_LEVEL: Final = 8
 UPLOAD_TIMER: Final = 235  # ident: serial of the content

@@ -6,7 +6,7 @@ restarts, and only under the task's current lease."""
 from __future__ import annotations
 
 import json
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, invalid, validate_name
@@ -43,7 +43,7 @@ from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import Task
 from coord.pointers import POINTER_BYTES
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _WRITE_US: Final = 40
 _ROWS_A_STEP: Final = 4

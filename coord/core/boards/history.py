@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from dataclasses import field
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.table import GivenRow, Row, Table
@@ -25,7 +25,7 @@ from coord.core.boards.store import (
 )
 from coord.core.tasks.boards import BoardConflict
 from coord.core.tasks.records import serial_of
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 HISTORY_LEVEL: Final = 9
 OUTSIDE: Final = ""  # a writer that is not part of the workflow; every fork keeps its writes

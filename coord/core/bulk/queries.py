@@ -6,7 +6,7 @@ its parent would make the parent fail instead."""
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.paging import Step
 from coord.core.base.request import Labels
@@ -20,6 +20,7 @@ from coord.core.workflows.queries.reasons import whole_reason
 from coord.core.workflows.state.records import Facts
 from coord.core.workflows.state.search_index import Ranges, has_all, is_within
 from coord.core.workflows.state.tables import flow_tables
+from coord.records import NamedTuple
 
 _STEP_ROWS: Final = 500
 

@@ -3,7 +3,7 @@ hold."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, out_of_range
@@ -27,7 +27,7 @@ from coord.core.cluster.state import (
 )
 from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _MAX_LEVEL: Final = 1_000
 _MAX_QUOTA: Final = 1 << 53

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field
 from hashlib import sha256
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Needs, Thing, Verb
 from coord.core.base.bounds import check_labels, check_range, invalid
@@ -20,7 +20,7 @@ from coord.core.erasure.state import ErasureTables, key_parts
 from coord.core.history.state import Erasure, term
 from coord.core.state import State
 from coord.core.workflows.operations.common import STEP_US
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 MAX_KEYS: Final = 250
 ADMINISTERS: Final[Needs] = (Need(Verb.MANAGE, Thing.SECURITY),)

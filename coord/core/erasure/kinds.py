@@ -7,7 +7,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from itertools import islice
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import beginning_with
 from coord.core.base.context import Context
@@ -35,6 +35,7 @@ from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.lifecycle import delete_topic
 from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.workflows.operations.definitions import DELETE_DEFINITION, DeleteDefinition
+from coord.records import NamedTuple
 
 KEYS: Final = "key_prefixes"
 HISTORY: Final = "history"

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
@@ -46,6 +46,7 @@ from coord.core.workflows.state.records import (
     has_ended,
 )
 from coord.core.workflows.state.tables import FlowTables, find_workflow, flow_tables, unended_needs
+from coord.records import NamedTuple
 
 _MAX_EXPLAINED: Final = 100
 """Nodes that are explained; a workflow with more says so in its summary."""

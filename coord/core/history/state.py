@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from functools import lru_cache
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.state import State
+from coord.records import NamedTuple
 
 HISTORY_LEVEL: Final = 8
 WIPE_LEVEL: Final = 9

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Caller
 from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables
+from coord.records import NamedTuple
 
 APPROVALS_LEVEL: Final = 9
 

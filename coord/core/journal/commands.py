@@ -7,7 +7,7 @@ outcome is unknown."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import RIGHTS_LEVEL, Access, Thing, Verb
 from coord.core.base.bounds import (
@@ -76,7 +76,7 @@ from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
 from coord.pointers import POINTER_BYTES
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)

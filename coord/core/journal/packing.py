@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import json
 import struct
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError
 from coord.core.base.values import Ref, Value
+from coord.records import NamedTuple
 
 _FORMAT: Final = 1
 _HEADER: Final = struct.Struct(">HIHQ")

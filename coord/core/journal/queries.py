@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
@@ -15,6 +15,7 @@ from coord.core.tasks.attempts.leases import check_holder
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import LastAttempt, Task, serial_of
+from coord.records import NamedTuple
 
 MAX_TAIL_BYTES: Final = 65_536
 _MAX_OPEN_BYTES: Final = 16_384

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
@@ -20,7 +20,7 @@ from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500

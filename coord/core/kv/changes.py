@@ -5,10 +5,11 @@ row, or among the live keys."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.kv.keys import KeyValue
 from coord.core.kv.store import KvStore
+from coord.records import NamedTuple
 
 PAGE_ROWS: Final = 500
 

@@ -5,7 +5,7 @@ As in etcd, only the deletion of a lease's keys takes a revision."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb
 from coord.core.base.context import Context
@@ -14,7 +14,7 @@ from coord.core.domain import CommandSpec, always
 from coord.core.kv.store import KvStore
 from coord.core.kv.writes import ROW_US, keys_of_lease, lease_not_found
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 MIN_TTL_S: Final = 2
 MAX_TTL_S: Final = 9_000_000_000

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from enum import IntEnum
 from heapq import merge
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.refusal import Rejected
 from coord.core.kv import legacy
 from coord.core.kv.budget import RequestBudget
 from coord.core.kv.history import KvHistory
 from coord.core.kv.keys import Draft, KeyValue, Live, interval, validate_keys
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 
 class SortOrder(IntEnum):

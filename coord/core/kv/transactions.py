@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple, assert_never
+from typing import Final, assert_never
 
 from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb
 from coord.core.base.context import Context
@@ -42,7 +42,7 @@ from coord.core.kv.writes import (
     validate_put,
 )
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _MAX_TXN_DEPTH: Final = 32
 _RANGE_US: Final = 30  # the search for an interval, also in the history

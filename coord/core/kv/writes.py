@@ -7,7 +7,7 @@ know. Only the limits on the sizes of keys and values are our own."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes
@@ -22,7 +22,7 @@ from coord.core.kv.keys import Draft, KeyValue, interval, keys_in, rows_in, vali
 from coord.core.kv.leases import max_lease_keys
 from coord.core.kv.store import KvStore, revision_compacted, revision_in_future
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 # The estimated costs of one operation, and of each row that it names.
 OP_US: Final = 6

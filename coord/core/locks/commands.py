@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import field
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
@@ -80,7 +80,7 @@ from coord.core.locks.transitions import (
 from coord.core.sessions.holdings import LOCK, SHARE
 from coord.core.sessions.state import held_by
 from coord.core.state import State
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 
 def _name(command: LockCommand) -> str:

@@ -7,7 +7,7 @@ The holders of a semaphore count if those that are deadlocked leave too few perm
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.names import Name
 from coord.core.locks.state import (
@@ -23,6 +23,7 @@ from coord.core.locks.state import (
     waiters_of,
 )
 from coord.core.sessions.state import held_by
+from coord.records import NamedTuple
 
 MAX_STEPS: Final = 10_000  # holders and waits that one search looks at
 MAX_LENGTH: Final = 100

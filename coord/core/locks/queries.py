@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any
 
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.paging import Step, page_limit
@@ -19,6 +19,7 @@ from coord.core.locks.state import (
     waiters_of,
 )
 from coord.core.state import State
+from coord.records import NamedTuple
 
 
 class LockInfo(NamedTuple):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.request import labels_of
@@ -15,6 +15,7 @@ from coord.core.tasks.mail import mailbox_in, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.topics.records import Message
 from coord.pointers import is_pointer, parse
+from coord.records import NamedTuple
 
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _OF_A_REPLY: Final = '{"delivered"'  # begins the detail of its entry

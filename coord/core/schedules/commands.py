@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import author_in, refuse_task_token
@@ -70,7 +70,7 @@ from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import definition_here
 from coord.core.workflows.state.records import Facts
 from coord.pointers import MARK, STRAY_MARK
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _SERVICE: Final = "coord.v1.Schedules"
 _MIN_EVERY_MS: Final = 100

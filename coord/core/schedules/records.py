@@ -6,7 +6,7 @@ from dataclasses import fields
 from enum import IntEnum
 from functools import lru_cache
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.authors import Author
 from coord.core.base.names import Name, name_in_row, name_row
@@ -15,7 +15,7 @@ from coord.core.base.sizes import labels_size
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 MAX_TIME_MS: Final = 250_000_000_000_000  # before the year 9900, so that calendars can hold it
 NEVER: Final = 1 << 62

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
@@ -27,6 +27,7 @@ from coord.core.scheduling.placement import could_take, rejects, undeclared_room
 from coord.core.scheduling.state import SchedulingEvent, SchedulingTables
 from coord.core.scheduling.tenants import Tenants
 from coord.core.scheduling.workers import resource_room, suits_class
+from coord.records import NamedTuple
 
 _MAX_LEVELLED: Final = 4_000  # places of tenants that change with what they are charged for
 

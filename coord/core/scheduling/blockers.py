@@ -6,7 +6,7 @@ Nothing is decided here. Each text belongs to a part of the admission predicate
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.sentences import counted, duration_text
 from coord.core.scheduling.lanes import ClassKey
@@ -23,6 +23,7 @@ from coord.core.scheduling.placement import (
     unmet_conditions,
 )
 from coord.core.scheduling.state import SchedulingTables
+from coord.records import NamedTuple
 
 PLACEMENT: Final = "placement"
 CONCURRENCY: Final = "concurrency"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.bounds import (
     check_range,
@@ -18,6 +18,7 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.table import GivenRow, Row
+from coord.records import NamedTuple
 
 UNBOUNDED: Final = 1 << 62  # the number of tasks that may start when nothing limits them
 MAX_AMOUNT: Final = (1 << 53) - 1

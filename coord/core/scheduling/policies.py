@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from dataclasses import field
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from zlib import crc32
 
 from coord.core.base.names import Name, name_in_row, name_row
@@ -24,7 +24,7 @@ from coord.core.base.request import Labels
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.workers import Worker, number_label
 from coord.core.sessions.state import Session
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 # ---- order
 

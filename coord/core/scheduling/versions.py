@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import field
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.bounds import (
@@ -32,7 +32,7 @@ from coord.core.scheduling.declarations import (
     Declared,
 )
 from coord.core.scheduling.needs import Demands, Needs, Op, Term, with_demands
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 VERSIONS_LEVEL: Final = 8
 VERSION_LABEL: Final = "coord/version"

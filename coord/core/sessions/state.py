@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import Limits
@@ -19,7 +19,7 @@ from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.sizes import ITEM_BYTES, labels_size
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError, Table
 from coord.core.batch import Reply
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 SESSION_TIMER: Final = 1  # ident: session id
 

@@ -5,9 +5,10 @@
 from __future__ import annotations
 
 from collections.abc import Container
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from coord.core.base.context import Context
+from coord.records import NamedTuple
 
 BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
 BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`

@@ -9,12 +9,12 @@ follows from an end is stored as a job, which `coord.core.children` carries out.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 CHILDREN_LEVEL: Final = 8
 TASK_SIGNAL: Final = "$task:"

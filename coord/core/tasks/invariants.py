@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sized
-from typing import Any, NamedTuple
+from typing import Any
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
@@ -27,6 +27,7 @@ from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, Task
 from coord.core.tasks.retention import kept_ms, purged_at_ms, stone_ends_ms
 from coord.core.tasks.states import REACHABLE, TaskState
 from coord.core.tasks.transitions import keeps_key
+from coord.records import NamedTuple
 
 
 def check(state: State) -> None:

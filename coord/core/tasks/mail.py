@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
@@ -16,6 +16,7 @@ from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.records import Lease, Task
+from coord.records import NamedTuple
 
 MAILBOXES_LEVEL: Final = 8
 RECOVERY_LEVEL: Final = 9

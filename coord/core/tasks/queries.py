@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
@@ -33,6 +33,7 @@ from coord.core.tasks.retention import kept_ms
 from coord.core.tasks.spec import TaskSpec, copy_options
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.transitions import sorted_index
+from coord.records import NamedTuple
 
 _MAX_MERGED_QUEUES: Final = 64
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.request import Labels, labels_in_row
@@ -17,7 +17,7 @@ from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.attempts.spending import Spending, spending_in, spending_row
 from coord.core.tasks.spec import StoredOptions
 from coord.core.tasks.states import FINISHED, TaskState
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 TASK_TIMER: Final = 4  # ident: serial
 RETENTION_TIMER: Final = 5  # ident: (queue name, retention_ms); among `TaskTables.retention_timers`

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_range, validate_name
@@ -30,7 +30,7 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce
 from coord.core.topics.state import TopicTables, topic_tables
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 Ranges = Mapping[str, tuple[int, int]]
 """The lowest and the highest value of each setting."""

@@ -4,7 +4,7 @@ consuming is how a full cluster gets its space back."""
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Needs, Thing, Verb
 from coord.core.base.bounds import (
@@ -57,7 +57,7 @@ from coord.core.topics.records import (
     topic_defaults,
 )
 from coord.core.topics.state import TopicTables, topic_tables
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _RANGES: Final[Ranges] = {
     "ack_wait_ms": (LIMITS.min_ttl_ms, LIMITS.max_duration_ms),

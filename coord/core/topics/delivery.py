@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.topics.pending import (
@@ -30,7 +30,7 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce, rows_for
 from coord.core.topics.state import TopicTables
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 # See coord.v1.AckKind.
 ACK: Final = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 from zlib import crc32
 
 from coord.core.base.access import ISOLATION_LEVEL
@@ -37,6 +37,7 @@ from coord.core.topics.records import (
 from coord.core.topics.retention import enforce, rows_for
 from coord.core.topics.state import TopicTables
 from coord.pointers import is_pointer, parse
+from coord.records import NamedTuple
 
 REQUEST_ID: Final = "request-id"
 """The header that directs a reply. In a mailbox, only the cluster may set it to a number."""

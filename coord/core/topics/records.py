@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 from enum import Enum
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.names import Name
 from coord.core.base.request import Labels, labels_in_row
@@ -13,7 +13,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row
 from coord.core.base.values import Value, size_of
 from coord.pointers import parse
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 TOPICS_LEVEL: Final = 8
 

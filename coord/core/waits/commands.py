@@ -15,7 +15,7 @@ resumes it, and the next holder decides which of its waits has ended."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
@@ -61,7 +61,7 @@ from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import approvals, errors, legacy
 from coord.core.waits.invariants import check
 from coord.core.waits.state import WaitTables
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)

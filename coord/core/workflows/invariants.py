@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from coord.core.base.invariants import invariant
 from coord.core.base.lines import Lines
 from coord.core.state import State
@@ -39,6 +37,7 @@ from coord.core.workflows.state.tables import (
     rows_of,
     unended_needs,
 )
+from coord.records import NamedTuple
 
 
 def check(state: State) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Container
-from typing import Final, NamedTuple
+from typing import Final
 
 import structlog
 from google.protobuf.message import Message
@@ -22,6 +22,7 @@ from coord.core.batch import Reply
 from coord.core.locks.commands import CancelLockWait, LeaveLock
 from coord.core.locks.state import PLAIN, kind_of, public_name
 from coord.pb import lock_pb2 as pb
+from coord.records import NamedTuple
 from coord.replication.port import ReplicationError
 from coord.rpc.services.context import Backend
 from coord.runtime.errors import CallError

@@ -12,8 +12,9 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Hashable
-from typing import Final, NamedTuple
+from typing import Final
 
+from coord.records import NamedTuple
 from coord.runtime.shares import Shares
 
 MAX_BYTES: Final = 128 * 1024 * 1024

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.codec import wire
 from coord.codec.kv import key_value
 from coord.core.kv.changes import KeyChange
 from coord.core.kv.keys import KeyValue
 from coord.pb import etcd_kv_pb2 as kv_pb
+from coord.records import NamedTuple
 
 MESSAGE_BYTES: Final = 512 * 1024
 """Events are combined into responses of up to this size, and fragments have this size."""

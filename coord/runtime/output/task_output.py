@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple, cast
+from typing import Final, cast
 
 from coord.core.base.request import Event, EventKind
 from coord.core.journal.output import has_durable_output
@@ -20,6 +20,7 @@ from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import TaskState
+from coord.records import NamedTuple
 from coord.runtime.output.kept import Chunk, KeptOutput
 from coord.runtime.output.turns import Turns
 from coord.runtime.parts import Leadership, Part

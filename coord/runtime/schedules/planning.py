@@ -6,11 +6,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.schedules.firing import MAX_DUE_TIMES, FireSchedule
 from coord.core.schedules.records import Backfill, Overlap, Schedule
 from coord.cron import Calendar, CronError, Spliced, calendar_of
+from coord.records import NamedTuple
 
 _EFFORT: Final = 200  # cron times that a step counts
 _COUNTED_MS: Final = 35 * 86_400_000  # before the catch-up window, for cron expressions

@@ -10,8 +10,6 @@ breaker counts something, it is paused, or a ready task costs more than its whol
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.limits import breakers, budgets, rates
@@ -19,7 +17,7 @@ from coord.core.scheduling.limits.breakers import Breaker, Result, numbers_of
 from coord.core.scheduling.limits.budgets import LimitBudget
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import UNBOUNDED
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 
 class Moment(NamedTuple):

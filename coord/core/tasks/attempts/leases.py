@@ -3,7 +3,7 @@ is lost."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
@@ -39,6 +39,7 @@ from coord.core.tasks.transitions import (
     requeue,
     wait_or_ready,
 )
+from coord.records import NamedTuple
 
 _RESTORED: Final = "the cluster was restored"  # stored, so it must not change
 _EXITED: Final = "its process has exited"  # likewise

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 CHARGES_LEVEL: Final = 8
 

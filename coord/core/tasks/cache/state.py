@@ -5,7 +5,7 @@ An entry holds its own copy of a result, so it outlives the task that produced i
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.request import Labels, labels_in_row
@@ -16,6 +16,7 @@ from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import Task
 from coord.pointers import is_pointer, parse
+from coord.records import NamedTuple
 
 CACHE_LEVEL: Final = 8
 RETENTION_TIMER: Final = 415  # ident: the key of the entry; among `ResultCache.timers`

@@ -4,7 +4,7 @@ namespace."""
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_namespace, check_range, invalid, too_large, validate_name
@@ -35,7 +35,7 @@ from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _REDRIVE_US: Final = 6
 

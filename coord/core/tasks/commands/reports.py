@@ -7,7 +7,7 @@ from __future__ import annotations
 from dataclasses import replace
 from enum import IntEnum
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
@@ -56,7 +56,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, requeue
 from coord.core.tasks.versioning import clear_rejections, reject
 from coord.pointers import POINTER_BYTES
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _MAX_REASON: Final = 1_024
 _NODE_US: Final = 50  # that a commit adds, or one of its messages

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import field
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_utf8_size, invalid, too_large, validate_name
@@ -44,7 +44,7 @@ from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.tasks.states import CANCELLED, DEAD
 from coord.core.tasks.tables import TaskTables
 from coord.pointers import POINTER_BYTES
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _TASK_US: Final = 12
 _VIEW_US: Final = 5  # for each task and each speed of its queue but the first

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import refuse_task_token
@@ -25,7 +25,7 @@ from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerK
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.tables import TaskTables
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _DECLARER_BYTES: Final = 300
 _TYPE_US: Final = 100

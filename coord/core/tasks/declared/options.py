@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.bounds import invalid, validate_name
@@ -31,6 +31,7 @@ from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 from coord.pointers import is_pointer
+from coord.records import NamedTuple
 
 _MERGE_US: Final = 80
 _OPTION_US: Final = 10

@@ -8,7 +8,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import NamedTuple
 
 from coord.core.base.access import Verb
 from coord.core.base.context import Context
@@ -45,6 +44,7 @@ from coord.core.tasks.records import task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.versioning import pinned_needs
+from coord.records import NamedTuple
 
 
 class Submitted(NamedTuple):

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.request import Labels
 from coord.core.tasks.family import Link
 from coord.core.tasks.records import FlowPlace
+from coord.records import NamedTuple
 
 LIFECYCLE_LEVEL: Final = 9
 

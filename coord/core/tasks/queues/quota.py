@@ -11,7 +11,7 @@ without namespaces counts nothing twice."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.bounds import beyond_share, may_be_beyond
 from coord.core.base.context import Context
@@ -36,6 +36,7 @@ from coord.core.tasks.queues.records import NamespaceUse, Queue, RetentionPolicy
 from coord.core.tasks.retention import drop_early, expire_key_of_member
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
+from coord.records import NamedTuple
 
 _DROPPED_AT_ONCE: Final = 4
 _DROP_RESULTS_OLDEST: Final = RetentionPolicy.DROP_RESULTS_OLDEST

@@ -7,7 +7,7 @@ type. That can hide a misspelt name, so the history and `explain` report such a 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.values import Ref
@@ -33,6 +33,7 @@ from coord.core.workflows.state.records import (
     Workflow,
 )
 from coord.core.workflows.state.tables import FlowTables, unended_needs
+from coord.records import NamedTuple
 
 Look = Callable[[str, str], FactValue | None]
 """A function that returns the fact of a node with this name; None if it has none."""

@@ -6,10 +6,11 @@ cycle."""
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
+from coord.records import NamedTuple
 
 FactValue = str | int | float | bool
 

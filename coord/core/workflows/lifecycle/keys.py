@@ -12,7 +12,7 @@ Only the rows of workflows change here, as in `coord.core.workflows.lifecycle.tr
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.lines import Line
@@ -35,6 +35,7 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, LineName
+from coord.records import NamedTuple
 
 _FAILURES: Final = frozenset({WorkflowState.FAILED, WorkflowState.TIMED_OUT})
 

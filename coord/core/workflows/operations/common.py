@@ -5,7 +5,7 @@ Access rules name a workflow by the name of its definition."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import SOME_NAME, Span, only
 from coord.core.base.context import Context
@@ -21,6 +21,7 @@ from coord.core.workflows.state.tables import (
     find_workflow,
     flow_tables,
 )
+from coord.records import NamedTuple
 
 SERVICE: Final = "coord.v1.Workflows"
 # Costs in microseconds: see `coord.core.domains`.

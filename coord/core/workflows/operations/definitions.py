@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import field
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import author_in
@@ -33,7 +33,7 @@ from coord.core.workflows.lifecycle.instances import drop_if_unused, need_childr
 from coord.core.workflows.operations.common import NODE_US, SERVICE, span_of_definition
 from coord.core.workflows.state.records import Stored
 from coord.core.workflows.state.tables import FlowTables, find_definition, stored_size
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

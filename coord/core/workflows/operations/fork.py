@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container
 from dataclasses import field, replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_bytes, validate_name
@@ -117,7 +117,7 @@ from coord.core.workflows.state.tables import (
     rows_of,
     version_of,
 )
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _MAX_COPIED: Final = 50_000
 """Nodes, results and items that one fork reads."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_utf8_size, validate_name
@@ -58,7 +58,7 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, Rows, find_workflow, flow_tables, rows_of
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _MAX_SURVEYED: Final = 100_000
 """Nodes and items of maps that one resume examines, in a workflow and all its children."""

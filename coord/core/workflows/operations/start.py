@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import field, replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb
 from coord.core.base.bounds import (
@@ -62,7 +62,7 @@ from coord.core.workflows.state.tables import (
     flow_tables,
     graph_of,
 )
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 _JSON_BYTES_A_US: Final = 40
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import count, filterfalse, islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb
 from coord.core.base.bounds import validate_name
@@ -66,7 +66,7 @@ from coord.core.workflows.state.tables import (
     grow_graph,
     set_version,
 )
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

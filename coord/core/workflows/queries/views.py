@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from heapq import nsmallest
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import page_limit
@@ -45,6 +45,7 @@ from coord.core.workflows.state.tables import (
     flow_tables,
     version_of,
 )
+from coord.records import NamedTuple
 
 _SHOWN_TASKS: Final = 100
 _LISTED_AT_ONCE: Final = 2_000

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.table import Table
@@ -39,6 +39,7 @@ from coord.core.workflows.state.tables import (
     waiting_size,
 )
 from coord.pointers import MARK
+from coord.records import NamedTuple
 
 Change = Callable[[str, Value], Value]
 """A function that returns the form in which a row of a namespace is to hold a value."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import field
 from enum import Enum, IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coord.core.base.authors import Author
 from coord.core.base.names import Name
@@ -26,7 +26,7 @@ from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.records import Task
 from coord.core.workflows.definitions.graph import Graph
 from coord.core.workflows.definitions.model import Definition, FactValue, Node
-from coord.records import dataclass
+from coord.records import NamedTuple, dataclass
 
 WORKFLOW_TIMER: Final = 11  # ident: serial
 NODE_TIMER: Final = 12  # ident: (serial of the workflow, place of the node)
