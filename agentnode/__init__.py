@@ -15,11 +15,12 @@ else:
         from coord.embedded.spawning import preload_for_script
         from coord.terminal.imports import collector_paused
 
-        if "__all__" not in globals():
-            preload_for_script()
+        if "__all__" in globals():
+            return
+        preload_for_script()
         with collector_paused():
             import agentnode.exports as public
-        for name in ("__all__", *public.__all__):
+        for name in (*public.__all__, "__all__"):
             globals().setdefault(name, getattr(public, name))
 
     def __getattr__(name: str) -> object:

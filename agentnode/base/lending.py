@@ -14,9 +14,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import Final, Protocol
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 
 # A waiting handler still has a lease, and a thread or a process if it runs in one.
 MAX_LENT: Final = 3_000
@@ -74,7 +73,7 @@ class Lender:
             lent.add(held)
             self._change(held, True)
         else:
-            structlog.get_logger("agentnode.worker").warning(
+            get_logger("agentnode.worker").warning(
                 "too many handlers are waiting, so this one keeps its slot: use ctx.call, which"
                 " suspends the task",
                 task_id=held.claim.task_id,

@@ -7,9 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeGuard, TypeVar
 from weakref import WeakSet
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from coord.client import CoordError
 
 _T = TypeVar("_T")
@@ -32,7 +31,7 @@ async def pause_for_room(held: HeldTask, error: CoordError) -> None:
     """Wait until a refused request is worth another try."""
     if held not in _logged:
         _logged.add(held)
-        log = structlog.get_logger("agentnode.task")
+        log = get_logger("agentnode.task")
         log.warning("task waits because the cluster is full", **held.log_fields, error=str(error))
     await asyncio.sleep(_AGAIN_S)
 

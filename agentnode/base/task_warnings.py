@@ -8,9 +8,8 @@ import math
 import threading
 from typing import Final
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from coord import clock
 
 _INTERVAL_S: Final = 600
@@ -35,7 +34,7 @@ class TaskWarnings:
                 del self._recent[next(iter(self._recent))]
         if is_due:
             counted = {"suppressed": suppressed} if suppressed else {}
-            structlog.get_logger("agentnode.task").warning(text, **held.log_fields, **counted)
+            get_logger("agentnode.task").warning(text, **held.log_fields, **counted)
 
 
 @functools.lru_cache(_MAX_SUBJECTS)

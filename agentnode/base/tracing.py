@@ -7,9 +7,8 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Final
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import ClaimedTask
 from coord.tracing.active import active_tracer
 from coord.tracing.conventions import messaging
@@ -37,7 +36,7 @@ def start_export(*, quiet: bool = False) -> None:
         export_from_environment("agentnode")
     except ExportError as error:
         if not quiet:
-            structlog.get_logger("agentnode").warning("traces are not exported", why=str(error))
+            get_logger("agentnode").warning("traces are not exported", why=str(error))
 
 
 def attempt_span(tracer: Tracer, held: HeldTask, worker: str) -> Span:

@@ -15,10 +15,9 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any, NoReturn, TypeVar
 
-import structlog
-
 from agentnode.base import limits as limit_use
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import load_structlog
 from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
@@ -96,7 +95,7 @@ class BaseContext:
     @cached_property
     def logger(self) -> Any:
         """A structlog logger bound to the task, its workflow and the attempt."""
-        return structlog.get_logger("agentnode.task").bind(**self._held.log_fields)
+        return load_structlog().get_logger("agentnode.task").bind(**self._held.log_fields)
 
     @property
     def schedule(self) -> str | None:

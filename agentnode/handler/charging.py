@@ -13,9 +13,8 @@ from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import (
     ChargesApi,
     ClaimedTask,
@@ -41,7 +40,7 @@ class Reporter:
         self._held = held
         self._delayed: dict[tuple[str, int], asyncio.Task[None]] = {}
         self._context = contextvars.copy_context()  # reports are no branches of a handler
-        self._log = structlog.get_logger("agentnode.task")
+        self._log = get_logger("agentnode.task")
 
     def serving(self, services: ContextServices) -> ContextServices:
         """Return the same services, with reports wherever a handler's call needs one."""
@@ -102,7 +101,7 @@ def warn_uncounted(held: HeldTask, limit: str) -> None:
     """Log that charges under this name count nowhere, once for each run of a handler."""
     if limit not in held.spending.warned:
         held.spending.warned.add(limit)
-        structlog.get_logger("agentnode.task").warning(
+        get_logger("agentnode.task").warning(
             "charge ignored: no budget with this name applies to the task, or the worker is not "
             "permitted to use it",
             **held.log_fields,

@@ -18,8 +18,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
 from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
@@ -304,7 +303,7 @@ class ChildCall(Generic[R]):
         try:
             await self._cancel(ids, _ABANDONED)
         except CoordError as error:
-            structlog.get_logger("agentnode.task").warning(
+            get_logger("agentnode.task").warning(
                 "could not cancel the child of a cancelled call",
                 **self._run.held.log_fields,
                 children=ids,

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-import structlog
 from pydantic import BaseModel, RootModel
 
+from agentnode.base.logs import get_logger
 from agentnode.base.prerequisites import NOTHING, Prerequisites
 from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.errors import PermanentError
@@ -75,7 +75,7 @@ class Children:
                 f"a map needs the items of {node!r}, but its task returned a {kind}: {_REMEDY}"
             )
         if is_bare:
-            log = structlog.get_logger("agentnode.children")
+            log = get_logger("agentnode.children")
             log.warning("the map over this result is empty", node=node, type=kind, fix=_REMEDY)
         return replace(given, items=()) if is_flattened else given
 

@@ -8,19 +8,28 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from typing import TYPE_CHECKING
 
-import structlog
-from structlog.typing import EventDict
-
-from agentnode.base.logs import Unbreakable
+from agentnode.base.logs import Unbreakable, escape_by_default, postponing
 from coord.escapes import escape_text
-from coord.escapes.logs import ConsoleLines
+
+if TYPE_CHECKING:
+    from structlog.typing import EventDict
 
 
 @contextmanager
 def logging_quietly() -> Iterator[None]:
     """Redirect our events during the block, unless the application has configured structlog."""
+    with ExitStack() as stack, postponing(lambda: stack.enter_context(_redirecting())):
+        yield
+
+
+@contextmanager
+def _redirecting() -> Iterator[None]:
+    import structlog
+
+    escape_by_default()
     processors = [] if structlog.is_configured() else structlog.get_config()["processors"]
     processors.insert(0, _redirect)
     try:
@@ -37,6 +46,10 @@ def notify(text: str) -> None:
 
 
 def _redirect(logger: object, method: str, event: EventDict) -> EventDict:
+    import structlog
+
+    from coord.escapes.logs import ConsoleLines
+
     if structlog.is_configured() or _calling_package() not in ("agentnode", "coord"):
         return event
     level = logging.getLevelNamesMapping().get(method.upper(), logging.ERROR)

@@ -10,8 +10,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, Final
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.registry import Registry, declaration_listeners
 from agentnode.hosting.quiet import logging_quietly, notify
@@ -76,7 +75,7 @@ class _Workers:
             try:
                 await self.start()
             except Exception as error:  # a later declaration may correct it
-                log = structlog.get_logger("agentnode")
+                log = get_logger("agentnode")
                 log.warning("could not serve the new declarations", error=str(error))
                 if isinstance(error, ClusterUnreachableError | WorkerRefusedError):
                     with suppress(TimeoutError):

@@ -8,9 +8,8 @@ from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-import structlog
-
 from agentnode.base import identity
+from agentnode.base.logs import get_logger, load_structlog
 from agentnode.base.ports import is_worth_repeating
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
@@ -49,7 +48,9 @@ async def working(
     if cluster.is_embedded and (not is_server or ipython_shell()):
         config = replace(config, lease_ttl_ms=_EMBEDDED_TTL_MS)
     drain_ms = config.drain_timeout_ms
-    if not is_server:
+    if is_server:
+        load_structlog()  # later, the import would stall the application's requests
+    else:
         config = replace(config, drain_timeout_ms=EFFECT_TIMEOUT_MS)
     client = Client(
         cluster.target.endpoints,
@@ -110,7 +111,7 @@ async def _subscribed(client: Client, registry: Registry, config: WorkerConfig) 
 
 def _report_failure(running: asyncio.Task[None]) -> None:
     if not running.cancelled() and (error := running.exception()):
-        structlog.get_logger("agentnode").error("the worker has stopped", error=str(error))
+        get_logger("agentnode").error("the worker has stopped", error=str(error))
 
 
 async def _connect(client: Client, config: WorkerConfig) -> None:

@@ -18,9 +18,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
 from agentnode.base.services import ContextServices, confirm, exposed
 from agentnode.replay.calls import Kind
@@ -478,4 +477,4 @@ class Waits:
     def _warn(self, text: str) -> None:
         if text not in self._warned:
             self._warned.add(text)
-            structlog.get_logger("agentnode.task").warning(text, task_id=self._held.claim.task_id)
+            get_logger("agentnode.task").warning(text, task_id=self._held.claim.task_id)

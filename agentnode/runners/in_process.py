@@ -17,9 +17,8 @@ import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Protocol
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from agentnode.base.outcome import (
     CLUSTER_FULL,
     Done,
@@ -161,7 +160,7 @@ def _restarted(request: TaskRestarting, handler: Handler, held: HeldTask) -> Out
                 state.data, int(state.form), {**labels, MAILBOX_LABEL: mailbox}, tenant
             )
         except Exception as error:  # the turn has succeeded, so its state must not be lost
-            structlog.get_logger("agentnode.task").warning(
+            get_logger("agentnode.task").warning(
                 "the agent keeps its labels and tenant, because its new state has no valid key",
                 **held.log_fields,
                 error=text_of(error),

@@ -13,7 +13,7 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-import structlog
+from agentnode.base.logs import get_logger
 
 VARIABLE: Final = "AGENTNODE_LOOP"
 """The environment variable that says `asyncio` if handlers need what uvloop does not have."""
@@ -33,7 +33,7 @@ class GuardedLoop(asyncio.AbstractEventLoop):
             except (SystemExit, KeyboardInterrupt) as error:
                 if not self._guarding:
                     raise
-                structlog.get_logger("agentnode").warning(
+                get_logger("agentnode").warning(
                     "an asyncio task started by a handler tried to exit the worker",
                     exception=type(error).__name__,
                 )

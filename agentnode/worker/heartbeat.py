@@ -24,9 +24,8 @@ import math
 from collections.abc import Sequence
 from contextlib import nullcontext
 
-import structlog
-
 from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report, loss_level
+from agentnode.base.logs import get_logger
 from agentnode.base.outage import Outage
 from agentnode.base.ports import CoordError, HeartbeatItem, HeldTasksApi, ItemResult
 from agentnode.worker.lease_keeper_client import KeeperProcess
@@ -60,7 +59,7 @@ class Heartbeats:
         self._wake_at = math.inf  # the time until which `run` sleeps
         self._sending = asyncio.Lock()
         self._retry_at = 0.0
-        self._log = structlog.get_logger("agentnode.heartbeat")
+        self._log = get_logger("agentnode.heartbeat")
         self._outage = Outage(
             self._log, "heartbeat failed", "heartbeats still failing", "heartbeats restored"
         )

@@ -17,10 +17,9 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
-import structlog
-
 from agentnode.base import identity
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from agentnode.base.process_groups import Kind, own_groups
 from agentnode.runners.quarantine import is_suspect
 from agentnode.worker.keeper_link import Link, Standing
@@ -62,7 +61,7 @@ class KeeperProcess:
         self._hold: dict[tuple[str, int], HeldTask] = {}  # not told yet
         self._drop: list[tuple[str, int]] = []
         self._flushing = False
-        self._log = structlog.get_logger("agentnode.keeper")
+        self._log = get_logger("agentnode.keeper")
 
     async def run(self, listener: Listener) -> None:
         """Keep a keeper running, until cancelled."""

@@ -6,8 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import limits_defined
 from agentnode.base.version import running_version
@@ -36,7 +35,7 @@ async def declare_agents(client: Client, agents: Sequence[MailboxHandler]) -> No
                     wait_s = _RETRY_S
                 elif one.name not in warned:
                     warned.add(one.name)
-                    structlog.get_logger("agentnode.worker").warning(
+                    get_logger("agentnode.worker").warning(
                         "could not declare an agent, so messages may not start it",
                         mailbox=one.name,
                         error=str(error),

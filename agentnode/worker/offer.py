@@ -13,9 +13,8 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-import structlog
-
 from agentnode.base.held import HeldTask
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, InvalidArgumentError, WorkersApi, is_worth_repeating
 from agentnode.errors import WorkerRefusedError
 
@@ -43,7 +42,7 @@ class Offer:
         self._version = {"version": version} if version else {}
         self._withheld: dict[tuple[str, int], Mapping[str, int]] = {}  # by task
         self._changed = asyncio.Event()
-        self._log = structlog.get_logger("agentnode.offer")
+        self._log = get_logger("agentnode.offer")
 
     def withhold(self, held: HeldTask) -> None:
         """Offer less by what this task takes, until its handler has ended."""

@@ -7,8 +7,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Final
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, InvalidArgumentError, is_worth_repeating
 from agentnode.handler.registry import PutSchedule
 from coord.client import Client, PermissionDeniedError
@@ -16,7 +15,7 @@ from coord.client import Client, PermissionDeniedError
 _RETRY_S: Final = 0.5
 _REFUSED_S: Final = 60.0  # an operator may raise the feature level, free space or create a limit
 
-log = structlog.get_logger("agentnode.schedules")
+log = get_logger("agentnode.schedules")
 
 
 async def store_schedules(client: Client, schedules: Mapping[str, PutSchedule]) -> None:

@@ -6,8 +6,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
 from coord.client import Client
 from coord.client.transport.retry import Deadline
@@ -41,5 +40,5 @@ def keeps_waiting(client: object, last_error: CoordError | None) -> bool:
         return False
     if not (isinstance(client, Client) and client._discovery.leader_responded()):
         return False
-    structlog.get_logger("agentnode.worker").warning("the cluster is busy; still registering")
+    get_logger("agentnode.worker").warning("the cluster is busy; still registering")
     return True

@@ -11,8 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.base.outcome import text_of
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import limits_defined
@@ -62,7 +61,7 @@ class _Loop:
         self._client = client
         self._subscriber = subscriber
         self._names = subscriber.topic, subscriber.name
-        self._log = structlog.get_logger("agentnode.worker").bind(
+        self._log = get_logger("agentnode.worker").bind(
             topic=subscriber.topic, subscription=subscriber.name
         )
         self._topic_id = 0

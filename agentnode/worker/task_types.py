@@ -14,9 +14,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-import structlog
-
 from agentnode.base.declarations import Declaration
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
 from agentnode.base.version import running_version
@@ -33,7 +32,7 @@ _REFUSED_S: Final = 60.0
 _OLD_CLUSTER: Final = ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
 _MAX_DESCRIPTION_CHARS: Final = 4_000
 
-log = structlog.get_logger("agentnode.task_types")
+log = get_logger("agentnode.task_types")
 
 
 @dataclass(slots=True)

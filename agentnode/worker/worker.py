@@ -20,11 +20,9 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import nullcontext
 from typing import Any, Protocol, TypeVar, cast
 
-import structlog
-
 from agentnode.base.held import CancelReason, HeldTask, margin_s
 from agentnode.base.lending import Lender
-from agentnode.base.logs import escape_by_default
+from agentnode.base.logs import escape_by_default, get_logger
 from agentnode.base.outage import Outage
 from agentnode.base.outcome import Failed, Outcome, Stopped, describe
 from agentnode.base.ports import (
@@ -151,7 +149,7 @@ class Worker:
         self._jobs: Sequence[asyncio.Task[None]] = ()  # they act on the registry's declarations
         self._is_connected = False
         self._trouble: CoordError | None = None
-        self._log = structlog.get_logger("agentnode.worker").bind(worker=config.name)
+        self._log = get_logger("agentnode.worker").bind(worker=config.name)
         self._outage = Outage(
             self._log, "connection lost", "still no connection", "connected again"
         )

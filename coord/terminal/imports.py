@@ -16,7 +16,7 @@ def without_collections() -> Iterator[None]:
     """Disable the garbage collector while modules are imported, and freeze what they created, so
     that later collections and the one at exit skip it."""
     modules = len(sys.modules)
-    with collector_paused():
+    with _collector_disabled():
         yield
         if len(sys.modules) > modules:
             gc.freeze()
@@ -25,6 +25,16 @@ def without_collections() -> Iterator[None]:
 @contextmanager
 def collector_paused() -> Iterator[None]:
     """Disable the garbage collector in a block. It freezes nothing, so a library may use it."""
+    with _collector_disabled():
+        yield
+        if not gc.get_freeze_count():  # what the application froze must stay frozen
+            # Move the new objects to the oldest generation, or the next collections scan them all.
+            gc.freeze()
+            gc.unfreeze()
+
+
+@contextmanager
+def _collector_disabled() -> Iterator[None]:
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -6,17 +6,19 @@ import os
 import re
 import subprocess
 import sys
+from importlib import metadata
 
 import pytest
 
 import agentnode
 from bench.profiling.startup import PROGRAMS, ROOT
+from coord.rpc.version import VERSION
 
 SERVER = {"coord.core", "coord.rpc", "cryptography", "prometheus_client"}
 UNWANTED = {
     "coord --help": {*SERVER, "grpc", "asyncio", "rich", "coord.client", "coord.cli.tasks"},
     "import agentnode": {*SERVER, "grpc", "asyncio", "pydantic", "importlib.metadata"},
-    "application": {*SERVER, "typer"},
+    "application": {*SERVER, "typer", "structlog", "rich"},
     "coord task": {*SERVER, "agentnode", "structlog", "coord.cli.workflows.workflow"},
     "coord workflow": {*SERVER, "agentnode", "structlog", "coord.workflow.forms"},
     "worker": SERVER,
@@ -93,6 +95,41 @@ assert not hasattr(agentnode, "Agnet")
 assert gc.isenabled() and gc.get_freeze_count() <= frozen
 """
     python("-c", program)
+
+
+QUIET_RUN = """
+import logging, os, sys
+from agentnode import Agent, Context, Retry
+
+os.environ["COORD_DIR"] = sys.argv[1]
+agent = Agent()
+
+@agent.task(retry=Retry(2))
+async def job(ctx: Context, fails: bool) -> None:
+    await ctx.step(str, 1)
+    if fails and ctx.attempt == 1:
+        raise ValueError("red \\x1b[31m")
+
+agent.run(job, False)
+assert "structlog" not in sys.modules
+if sys.argv[2] == "worker started":
+    logging.basicConfig(level=logging.INFO)
+agent.run(job, sys.argv[2] != "worker started")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("event", ["ValueError: red", "worker started"])
+def test_a_script_loads_structlog_for_its_first_visible_event(tmp_path, event):
+    done = python("-c", QUIET_RUN, str(tmp_path / "store"), event)
+    assert event in done.stderr
+    assert "worker=" in done.stderr
+    assert "\x1b" not in done.stderr
+    assert not done.stdout
+
+
+def test_a_node_reports_the_installed_version():
+    assert metadata.version("coord-store") == VERSION
 
 
 def test_applications_import_everyday_names_from_agentnode():

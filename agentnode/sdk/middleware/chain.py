@@ -9,8 +9,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, Final, TypeVar
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.base.outcome import describe, members_of
 from agentnode.replay.calls import name_of
 from agentnode.replay.threads import OnLoop
@@ -126,7 +125,7 @@ async def _exit(
 
 def log_failure(operation: Operation, error: BaseException, **fields: str) -> None:
     """Log an exception of a middleware that cannot change the operation's outcome."""
-    structlog.get_logger("agentnode.task").error(
+    get_logger("agentnode.task").error(
         "middleware failed",
         **fields,
         operation=f"{operation.kind} {operation.name}",

@@ -7,8 +7,7 @@ from contextlib import suppress
 from typing import Final, TypeVar
 from weakref import WeakSet
 
-import structlog
-
+from agentnode.base.logs import get_logger
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.current import current_context
 from agentnode.sdk.middleware.chain import Chain, Interrupted, log_failure
@@ -57,7 +56,7 @@ async def _check_level(client: Client) -> None:
     _checked.add(client)
     with suppress(CoordError):  # the submitter may not be allowed to ask
         if (await client.cluster.level(timeout_ms=_LEVEL_TIMEOUT_MS)).level < _BAGGAGE_LEVEL:
-            structlog.get_logger("agentnode").warning(_DROPPED)
+            get_logger("agentnode").warning(_DROPPED)
 
 
 async def around_child(scope: AttemptScope, name: str, send: Callable[[str], Awaitable[_T]]) -> _T:

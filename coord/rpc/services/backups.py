@@ -6,7 +6,6 @@ import time
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing, closing
 from functools import partial
-from importlib.metadata import version
 from typing import Final
 
 from coord.core.backups.commands import TAKES_BACKUPS
@@ -18,6 +17,7 @@ from coord.pb import backup_pb2 as pb
 from coord.pb import cluster_pb2
 from coord.rpc.call import Call, Method
 from coord.rpc.services.context import Backend
+from coord.rpc.version import VERSION
 from coord.runtime import errors
 from coord.runtime.state_copy import Pace, StateCopy
 from coord.values.errors import ValueUnavailableError
@@ -26,7 +26,6 @@ from coord.values.front import Values
 BARRIER: Final = "/coord.v1.Backups/BackupBarrier"
 MAX_RUNNING: Final = 2  # each can hold the old versions of many rows
 _RETRY_MS: Final = 5_000
-_VERSION: Final = version("coord-store")
 
 
 class BackupService:
@@ -74,7 +73,7 @@ async def backup_parts(
         state_unix_ms=state.wall_ms,
         source="quorum" if is_current else "survivor",
         max_age_ms=0 if is_current else backend.replicator.age_ms(),
-        version=_VERSION,
+        version=VERSION,
     )
     read = partial(_read_available, values) if skip_missing else values.read
     activity.running += 1

@@ -6,7 +6,6 @@ import asyncio
 import re
 import time
 from collections.abc import Iterable
-from importlib.metadata import version
 
 from coord.channels import PortCertificates
 from coord.core.base.access import Thing
@@ -24,6 +23,7 @@ from coord.rpc.services.backups import backup_status, cluster_backup_status
 from coord.rpc.services.context import Backend
 from coord.rpc.services.members import MemberChanges
 from coord.rpc.services.quota import QuotaMethods
+from coord.rpc.version import VERSION
 from coord.runtime import errors
 from coord.runtime.errors import CallError, Code, ServiceReason
 
@@ -33,7 +33,7 @@ _MANAGES = manages(Thing.CLUSTER)
 _ASK_TIMEOUT_S = 0.5
 _MAX_ASK_TIMEOUT_S = 3.0
 # The version also tells whether a node runs the compiled core.
-_VERSION = version("coord-store") + ("+compiled" if COMPILED else "")
+_VERSION = VERSION + ("+compiled" if COMPILED else "")
 _OTHER_EPOCH = (
     "it is running, but a restore has separated it from this cluster; stop the nodes that have "
     "data from before the restore"
