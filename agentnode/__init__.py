@@ -17,9 +17,12 @@ else:
 
         if "__all__" in globals():
             return
-        preload_for_script()
+        starts_store = preload_for_script()
         with collector_paused():
             import agentnode.exports as public
+
+            if not starts_store:  # see `agentnode.base.logs`
+                import coord.escapes.logs  # noqa: F401
         for name in (*public.__all__, "__all__"):
             globals().setdefault(name, getattr(public, name))
 

@@ -1,7 +1,7 @@
 """The log of the worker process. It goes to standard error, in a form for people or as JSON.
 
-Importing structlog, which imports rich, would be a sixth of a script's startup time. A worker loads
-it when it starts, except under `Agent.run`, which usually logs nothing."""
+Importing structlog, which imports rich, would be a sixth of a script's startup time. A script that
+starts the embedded store for `Agent.run` usually logs nothing, so it loads structlog on demand."""
 
 from __future__ import annotations
 

@@ -55,20 +55,21 @@ class NodeProcess:
 _preloaded: dict[int, NodeProcess] = {}  # by the parent's ID, so that forked children ignore it
 
 
-def preload_for_script() -> None:
+def preload_for_script() -> bool:
     """Start a node process if the main script calls `run` or `serve` on an agent of its own, the
-    environment names no cluster, and the store is not running."""
+    environment names no cluster, and the store is not running. Return whether one started."""
     script = getattr(sys.modules.get("__main__"), "__file__", None)
     if not script or _preloaded or sys.platform == "win32" or not os.path.isfile(script):
-        return
+        return False
     if any(map(os.environ.get, _CLUSTER_VARIABLES)):
-        return
+        return False
     with contextlib.suppress(OSError), open(script, "rb") as file:
         if (
             hosts_agent(file.read(_MAX_SOURCE_BYTES))
             and not (chosen_directory() / CONTROL).exists()
         ):
             _preloaded[os.getpid()] = NodeProcess()
+    return bool(_preloaded)
 
 
 def hosts_agent(source: bytes) -> bool:

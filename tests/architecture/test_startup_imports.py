@@ -18,7 +18,7 @@ SERVER = {"coord.core", "coord.rpc", "cryptography", "prometheus_client"}
 UNWANTED = {
     "coord --help": {*SERVER, "grpc", "asyncio", "rich", "coord.client", "coord.cli.tasks"},
     "import agentnode": {*SERVER, "grpc", "asyncio", "pydantic", "importlib.metadata"},
-    "application": {*SERVER, "typer", "structlog", "rich"},
+    "application": {*SERVER, "typer"},
     "coord task": {*SERVER, "agentnode", "structlog", "coord.cli.workflows.workflow"},
     "coord workflow": {*SERVER, "agentnode", "structlog", "coord.workflow.forms"},
     "worker": SERVER,
@@ -99,9 +99,9 @@ assert gc.isenabled() and gc.get_freeze_count() <= frozen
 
 QUIET_RUN = """
 import logging, os, sys
+os.environ["COORD_DIR"] = sys.argv[1]
 from agentnode import Agent, Context, Retry
 
-os.environ["COORD_DIR"] = sys.argv[1]
 agent = Agent()
 
 @agent.task(retry=Retry(2))
@@ -121,7 +121,8 @@ agent.run(job, sys.argv[2] != "worker started")
 @pytest.mark.slow
 @pytest.mark.parametrize("event", ["ValueError: red", "worker started"])
 def test_a_script_loads_structlog_for_its_first_visible_event(tmp_path, event):
-    done = python("-c", QUIET_RUN, str(tmp_path / "store"), event)
+    (script := tmp_path / "app.py").write_text(QUIET_RUN, encoding="utf-8")
+    done = python(str(script), str(tmp_path / "store"), event)
     assert event in done.stderr
     assert "worker=" in done.stderr
     assert "\x1b" not in done.stderr
