@@ -24,6 +24,7 @@ CORE = Path("coord") / "core"
 CODEC = ("envelope", "lookup", "shape", "tasks/specs", "tasks/commands")  # used by every task
 COPY = Path("build") / "sources"
 STANDARD_IMPORTS = "from dataclasses import dataclass; from typing import NamedTuple"
+MODULES_PER_UNIT = 12
 RECORD = "dataclass(slots=True)"
 
 
@@ -84,11 +85,25 @@ def extensions() -> list[Extension]:
         path.write_text(with_constructors(source), encoding="utf-8")
     # The packages that other modules need are not installed while this is built.
     sources = ["--follow-imports=silent", *map(str, paths)]
-    # One C file for each module: a single one of 38 MB takes the compiler a third longer.
+    # The generated code mostly calls Python's C API, and level 2 would double the build time.
     built: list[Extension] = mypycify(
-        sources, opt_level="2", debug_level="0", multi_file=True, group_name="coord_core"
+        sources, opt_level="1", debug_level="0", multi_file=True, group_name="coord_core"
     )
+    for one in built:  # a compiler's warning about generated code must not fail an install
+        one.extra_compile_args = [flag for flag in one.extra_compile_args if flag != "-Werror"]
     return built
+
+
+def in_units(sources: list[str]) -> list[str]:
+    """Group the modules' C files, so that their large shared header is parsed once per group."""
+    modules = [one for one in sources if Path(one).name.startswith("__native_coord___")]
+    units = [one for one in sources if one not in modules]
+    for start in range(0, len(modules), MODULES_PER_UNIT):
+        group = [Path(one) for one in modules[start : start + MODULES_PER_UNIT]]
+        unit = group[0].with_name(f"unit_{start}.c")
+        unit.write_text("".join(f'#include "{one.name}"\n' for one in group), encoding="utf-8")
+        units.append(str(unit))
+    return units
 
 
 class ParallelBuild(build_ext):
@@ -99,8 +114,9 @@ class ParallelBuild(build_ext):
         compile_files = self.compiler.compile
 
         def in_parallel(sources: list[str], **options: Any) -> list[str]:
+            units = in_units(sources)
             with ThreadPoolExecutor(os.cpu_count()) as pool:
-                return list(pool.map(lambda one: compile_files([one], **options)[0], sources))
+                return list(pool.map(lambda one: compile_files([one], **options)[0], units))
 
         self.compiler.compile = in_parallel
         super().build_extensions()
