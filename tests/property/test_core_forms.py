@@ -1,6 +1,6 @@
 """The compiled core does exactly what the core in Python does.
 
-Building takes a minute or two, so these are long tests; a tree that was set up with
+An optimized build takes minutes, so these are long tests; a tree that was set up with
 `scripts/setup --compiled` runs the whole suite on the compiled core anyway."""
 
 from __future__ import annotations
@@ -60,6 +60,31 @@ def test_the_core_does_not_count_on_lazy_expressions() -> None:
         for line in lazy_expressions(path.read_text(encoding="utf-8"))
     ]
     assert not found, "use a generator function, `filter` or `map`"
+
+
+def retyped_errors(source):
+    """Return the lines where a function reuses an `except` variable for another type."""
+    lines = []
+    for function in ast.walk(ast.parse(source)):
+        types = {}
+        for node in ast.walk(function) if isinstance(function, ast.FunctionDef) else ():
+            if isinstance(node, ast.ExceptHandler) and node.name:
+                caught = ast.unparse(node.type)
+                if types.setdefault(node.name, caught) != caught:
+                    lines.append(node.lineno)
+    return lines
+
+
+def test_each_exception_variable_has_one_type():
+    """mypyc gives the variable its first type, and raises TypeError in the other handler."""
+    assert retyped_errors("def f():\n try: 1\n except A as e: 2\n except B as e: 3") == [4]
+    found = [
+        f"{path.relative_to(ROOT)}:{line}"
+        for path in CORE.rglob("*.py")
+        if (source := path.read_text(encoding="utf-8")).count("except ") > 1
+        for line in retyped_errors(source)
+    ]
+    assert not found, "give the variables different names"
 
 
 def run(tree: Path, *argv: str) -> str:

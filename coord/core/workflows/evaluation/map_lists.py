@@ -131,8 +131,8 @@ def gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> bo
         if not wait_for_values(ctx, tables, job, error.needed, error.later):
             end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(too_much_to_read()))
         return False
-    except _UnusableError as error:
-        end_node(ctx, tables, workflow, place, NodeState.FAILED, error.reason)
+    except _UnusableError as unusable:
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, unusable.reason)
         return False
     return True
 
