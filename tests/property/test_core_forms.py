@@ -87,6 +87,29 @@ def test_each_exception_variable_has_one_type():
     assert not found, "give the variables different names"
 
 
+def late_conversions(source):
+    """Return the lines where a row decoder converts a field of a record that it has built."""
+    return [
+        node.lineno
+        for function in ast.walk(ast.parse(source))
+        if isinstance(function, ast.FunctionDef) and "GivenRow" in ast.unparse(function.args)
+        for node in ast.walk(function)
+        if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Attribute)
+        if ast.unparse(node.targets[0]) in map(ast.unparse, ast.walk(node.value))
+    ]
+
+
+def test_decoders_convert_fields_before_they_build_a_record():
+    """A compiled record rejects a snapshot's list where it expects a tuple."""
+    assert late_conversions("def f(row: GivenRow):\n a = A(*row)\n a.b = tuple(a.b)") == [3]
+    assert not [
+        f"{path.relative_to(ROOT)}:{line}"
+        for path in CORE.rglob("*.py")
+        if "GivenRow" in (source := path.read_text(encoding="utf-8"))
+        for line in late_conversions(source)
+    ]
+
+
 def run(tree: Path, *argv: str) -> str:
     done = subprocess.run(
         [sys.executable, *argv],

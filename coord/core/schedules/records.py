@@ -241,9 +241,9 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
         refusal = Rejected(Reason(problem[0]), problem[1], _pairs(problem[2]))
         one.problem = Problem(refusal, problem[3])
     if backfill is not None:
-        one.backfill = Backfill(backfill[0], backfill[1], _author(backfill[2]), *backfill[3:5])
-        if len(backfill) > 5:
-            one.backfill = one.backfill._replace(timing=Timing(*backfill[5]))
+        original = Timing(*backfill[5]) if len(backfill) > 5 else None
+        begun = Backfill(backfill[0], backfill[1], _author(backfill[2]), *backfill[3:5])
+        one.backfill = begun._replace(timing=original)
     share_settings(one)
     return name, one
 

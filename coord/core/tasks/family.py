@@ -130,8 +130,8 @@ def _encode_link(child: int, link: Link) -> Row:
 
 
 def _decode_link(row: GivenRow) -> tuple[int, Link]:
-    link = Link(*row[1:])
-    link.inherited = tuple(link.inherited)
+    link = Link(*row[1:7])
+    link.inherited = tuple(row[7]) if len(row) > 7 else ()
     return row[0], link
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from agentnode import Agent, Context, Node, Result
 from coord.client import Client, FailedPreconditionError
+from coord.core.base.build import COMPILED
 from coord.core.boards import history
 from coord.core.boards.state import board_store
 from coord.testing import LocalCluster
@@ -110,6 +111,7 @@ async def test_an_update_on_top_of_an_undone_write_is_refused(cluster: LocalClus
 @pytest.mark.parametrize(
     ("bound", "text"), [("MAX_ROWS", "outgrown its history"), ("MAX_BYTES", "no longer stored")]
 )
+@pytest.mark.skipif(COMPILED, reason="a compiled core cannot be patched")
 async def test_a_full_history_refuses_forks_but_not_writes(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, bound: str, text: str
 ) -> None:

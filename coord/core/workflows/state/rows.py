@@ -274,12 +274,11 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     values[26] = _parts_in(values[26])
     values[27] = tuple([(name, cost) for name, cost in values[27]])
     values[28] = tuple(values[28])
-    workflow = Workflow(*values)
-    workflow.handlers = _handlers_in(workflow.handlers)
-    workflow.turn = workflow.turn and Turn(*workflow.turn)
-    workflow.inputs = tuple([(name, value) for name, value in workflow.inputs])
-    workflow.requesters = tuple(workflow.requesters)
-    return row[0], workflow
+    values[31] = _handlers_in(values[31])
+    values[32] = values[32] and Turn(*values[32])
+    values[39] = tuple([(name, value) for name, value in values[39]])
+    values[40] = tuple(values[40])
+    return row[0], Workflow(*values)
 
 
 def _handlers_in(rows: GivenRow) -> tuple[HandlerRun, ...]:
