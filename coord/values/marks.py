@@ -13,7 +13,7 @@ from typing import Final
 _KEY_BYTES: Final = 32
 _RECORD: Final = struct.Struct(f"={_KEY_BYTES}si")
 _DICT_KEYS: Final = 20_000
-_BUCKETS: Final = 16_384
+_BUCKETS: Final = 65_536  # a search reads 3 KB on average with ten million keys
 
 
 class Marks:

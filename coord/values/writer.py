@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from itertools import islice
 from typing import Any, Final
 
 from coord.records import dataclass
@@ -17,6 +18,7 @@ from coord.wal.errors import DiskFullError
 
 _MEBIBYTE: Final = 1024 * 1024
 _BATCH_VALUES: Final = 2_048
+_BACKLOG_VALUES: Final = 65_536  # that are sorted together
 _BUSY_VALUES: Final = 32  # in one period
 _MAX_PERIODS: Final = 8
 
@@ -53,6 +55,7 @@ class Writer:
         self.written_bytes = 0
         self.is_full = False  # the last write found no space
         self._writing = False
+        self._sorted: list[bytes] = []  # the oldest pending keys, during a backlog
         self._written = 0  # values
         self._recent = 0  # values that were added in this period
         self._periods = 0  # since the last write began
@@ -106,13 +109,22 @@ class Writer:
             return
         # A write costs several syncs whatever its size, so a slow disk needs large ones.
         batch, size, most = {}, 0, self._limits.max_pending_bytes // 2
-        for key, stored in self.pending.items():
-            batch[key] = stored
+        self._sorted = self._sorted or self._sort_backlog()
+        for key in self._sorted or self.pending:
+            batch[key] = stored = self.pending[key]
             size += len(stored)
             if size >= most or len(batch) == _BATCH_VALUES:
                 break
         self._writing, self._periods = True, 0
         self._worker.run(lambda store: store.write(batch), lambda end: self._wrote(batch, end))
+
+    def _sort_backlog(self) -> list[bytes]:
+        """Return the oldest keys in order, unless one batch holds them all. Adjacent keys share
+        pages of the index. Syncs count writes, so no key may overtake one that a sync awaits."""
+        count = self._syncs[0][0] - self._written if self._syncs else len(self.pending)
+        if count <= _BATCH_VALUES:
+            return []
+        return sorted(islice(self.pending, min(count, _BACKLOG_VALUES)))
 
     def _wrote(self, batch: dict[bytes, bytes], outcome: Any) -> None:
         self._writing = False
@@ -128,6 +140,7 @@ class Writer:
                 self.flush()
             return
         size = sum([len(self.pending.pop(key)) for key in batch])
+        del self._sorted[: len(batch)]
         self.pending_bytes -= size
         self.written_bytes += size
         self._written += len(batch)
