@@ -152,6 +152,11 @@ def _step(filler: Filler, at: int) -> None:
     filler.do(WriteJournal(items), session_id=filler.owner)
 
 
+def _step_key(line: int) -> str:
+    """Return a key like the SDK's: a digest of the arguments, and a hint about the call site."""
+    return f"think:{os.urandom(8).hex()}\x1f{line:042}"
+
+
 def _waiting_run(filler: Filler, at: int) -> None:
     if not at:
         filler.do(RaiseLevel(HIGHEST_LEVEL))
@@ -159,11 +164,11 @@ def _waiting_run(filler: Filler, at: int) -> None:
     filler.held = filler.claim()
     for step, size in enumerate((400, 2_000) * 5):
         items = [
-            JournalItem(*held, f"think:{step}\x1f{held[1]:057}", EntryState.STEP, os.urandom(size))
+            JournalItem(*held, _step_key(step), EntryState.STEP, os.urandom(size))
             for held in filler.held
         ]
         filler.do(WriteJournal(items), session_id=filler.owner)
-    waits = [WaitTask(*held, f"wait:{at}", ("go",), None) for held in filler.held]
+    waits = [WaitTask(*held, f"go\x1f{0:033}", ("go",), None) for held in filler.held]
     filler.do(*waits, session_id=filler.owner)
 
 

@@ -33,7 +33,7 @@ BUGS = {
     "outcomes change places": (f"{STATE}.pack", other_outcomes),
     "a snapshot omits the references": (
         f"{STATE}.encode_packed",
-        lambda original, *args: original(*args)[:5],
+        lambda original, *args: original(*args)[:6],
     ),
     "a restart does not count sealed journals": (f"{STATE}._rebuild_sealed", lambda *_: 0),
     "an outcome is not stored": ("coord.core.base.values.References.move_to_disk", not_stored),

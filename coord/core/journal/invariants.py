@@ -38,7 +38,7 @@ def check(state: State) -> None:
             continue
         invariant(task.journal_size == size, "bytes of a journal", (task.task_id, size))
         sizes = [entry.outcome.size for _, entry in entries if isinstance(entry.outcome, Ref)]
-        counted = task.journal_refs == (len(sizes), sum(sizes))
+        counted = (task.journal_refs, task.journal_ref_bytes) == (len(sizes), sum(sizes))
         invariant(counted, "references of a journal", (task.task_id, task.journal_refs))
         saved = sum([saved_bytes(state.limits, entry.outcome) for _, entry in entries])
         invariant(tables.journals[serial].saved == saved, "bytes that references save", serial)

@@ -1,23 +1,35 @@
-"""The packed form of a sealed journal: one `bytes` object for all of its entries.
+"""The packed form of a sealed journal.
 
-A header is followed by the references and by the body. The body is a JSON list of the entries, a
-zero byte, and the outcomes that are not references. Snapshots and state digests cover the body, so
-its encoding must never change."""
+Workers write keys as `name:digest`, a separator and a hint about the call site. Only the digest
+differs between runs of one handler, so the rest is in a JSON list of *patterns*, which journals
+share in memory. The *body* has these fields for each entry, with numbers as varints:
+
+1. The index of its pattern.
+2. Its time relative to the previous entry, in zigzag encoding.
+3. The length of its digest or other name, of its JSON extras (0: as in the previous entry), and of
+   its outcome plus one (0: the next reference).
+4. The bytes of these three.
+
+Snapshots and state digests cover the patterns and the body, so their encoding must never change."""
 
 from __future__ import annotations
 
 import json
 import struct
+from functools import lru_cache
 from typing import Any, Final
 
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError
 from coord.core.base.values import Ref, Value
 from coord.records import NamedTuple
 
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 _HEADER: Final = struct.Struct(">HIHQ")
 _REF: Final = struct.Struct(">32sII")
-_REFERENCED: Final = -1  # in place of an outcome's length
+_HINT: Final = "\x1f"
+_DIGEST_DIGITS: Final = 16
+_MAX_SHARED_BYTES: Final = 4_096
+_JSON: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 # Compared with what the cluster's memory quota counts for ordinary rows.
 _SAVED_PER_ENTRY: Final = 470
@@ -26,6 +38,16 @@ _ROW_BYTES: Final = 200
 
 Fields = tuple[str, int, Value, int, int, str, int, str, str]
 """The fields of an `Entry`, in order."""
+
+
+class Packed:
+    """An immutable journal. `data` is a header, the references and the body."""
+
+    __slots__ = ("data", "patterns")
+
+    def __init__(self, patterns: bytes, data: bytes) -> None:
+        self.patterns = _shared(patterns) if len(patterns) <= _MAX_SHARED_BYTES else patterns
+        self.data = data
 
 
 class Header(NamedTuple):
@@ -42,68 +64,112 @@ class Header(NamedTuple):
         return self.length * _SAVED_PER_ENTRY + self.refs * _SAVED_PER_REF - _ROW_BYTES
 
 
-def header_of(packed: bytes) -> Header:
+def header_of(packed: Packed) -> Header:
     """Return the totals without decoding any entry."""
-    return Header(*_HEADER.unpack_from(packed))
+    return Header(*_HEADER.unpack_from(packed.data))
 
 
-def pack(entries: list[Fields], size: int) -> bytes:
-    """Return the packed form. An entry omits its last five fields if they equal those of the
-    previous one, and its time is relative to that entry."""
-    items: list[tuple[Any, ...]] = []
+def pack(entries: list[Fields], size: int) -> Packed:
+    """Return the packed form."""
+    patterns: dict[tuple[int, str | None, str], int] = {}
     refs: list[Ref] = []
-    inline: list[bytes] = []
+    body = bytearray()
     previous: tuple[Any, ...] = ()
     previous_ms = 0
     for key, state, outcome, token, attempt, worker, wall_ms, signal, detail in entries:
+        prefix, name, hint = _split_key(key)
+        pattern = patterns.setdefault((state, prefix, hint), len(patterns))
+        rest: tuple[Any, ...] = (token, attempt, worker, signal, detail)
+        extras = b"" if rest == previous else _JSON.encode(rest).encode()
         if isinstance(outcome, Ref):
             refs.append(outcome)
-            length = _REFERENCED
+            inline, length = b"", 0
         else:
-            inline.append(outcome)
-            length = len(outcome)
-        rest: tuple[Any, ...] = (token, attempt, worker, signal, detail)
-        items.append(
-            (key, state, length, wall_ms - previous_ms, *(() if rest == previous else rest))
-        )
+            inline, length = outcome, len(outcome) + 1
+        doubled = 2 * (wall_ms - previous_ms)
+        _write_varints(body, [pattern, max(doubled, ~doubled), len(name), len(extras), length])
+        body += name + extras + inline
         previous, previous_ms = rest, wall_ms
-    text = json.dumps(items, separators=(",", ":"), ensure_ascii=False).encode()
-    return _joined(len(entries), size, refs, b"".join([text, b"\0", *inline]))
+    text = _JSON.encode(list(patterns)).encode()
+    return Packed(text, _joined(len(entries), size, refs, bytes(body)))
 
 
-def unpack(packed: bytes) -> list[Fields]:
+def unpack(packed: Packed) -> list[Fields]:
     """Return the entries that were packed."""
-    refs, body = _split(packed)
+    _, refs, body = _split(packed)
     refs.reverse()
-    text, _, inline = body.partition(b"\0")
+    patterns = json.loads(packed.patterns.decode())
     entries: list[Fields] = []
     token = attempt = wall_ms = at = 0
     worker = signal = detail = ""
-    for key, state, length, elapsed_ms, *rest in json.loads(text.decode()):
-        if rest:
-            token, attempt, worker, signal, detail = rest
-        wall_ms += elapsed_ms
-        if length == _REFERENCED:
-            outcome: Value = refs.pop()
+    while at < len(body):
+        (pattern, zigzag, name_bytes, extra_bytes, length), at = _read_varints(body, at, 5)
+        state, prefix, hint = patterns[pattern]
+        wall_ms += (~zigzag if zigzag & 1 else zigzag) // 2
+        name, at = body[at : at + name_bytes], at + name_bytes
+        key = (name.decode() if prefix is None else prefix + name.hex()) + hint
+        if extra_bytes:
+            extras, at = body[at : at + extra_bytes], at + extra_bytes
+            token, attempt, worker, signal, detail = json.loads(extras.decode())
+        if length:
+            outcome: Value = body[at : at + length - 1]
+            at += length - 1
         else:
-            outcome, at = inline[at : at + length], at + length
+            outcome = refs.pop()
         entries.append((key, state, outcome, token, attempt, worker, wall_ms, signal, detail))
     return entries
 
 
-def encode_packed(serial: int, packed: bytes) -> Row:
+def encode_packed(serial: int, packed: Packed) -> Row:
     """Return the row. It lists the references, so that snapshots and backups keep their values."""
-    header = header_of(packed)
-    refs, body = _split(packed)
-    return (serial, _FORMAT, header.length, header.size, body, *refs)
+    header, refs, body = _split(packed)
+    return (serial, _FORMAT, header.length, header.size, packed.patterns, body, *refs)
 
 
-def decode_packed(row: GivenRow) -> tuple[int, bytes]:
+def decode_packed(row: GivenRow) -> tuple[int, Packed]:
     """Return the serial and the packed journal in a row. Raises SnapshotFormatError."""
-    serial, version, length, size, body, *refs = row
-    if version != _FORMAT:
-        raise SnapshotFormatError(f"unsupported format {version!r} of a sealed journal")
-    return serial, _joined(length, size, refs, body)
+    if row[1] != _FORMAT:
+        raise SnapshotFormatError(f"unsupported format {row[1]!r} of a sealed journal")
+    serial, _, length, size, patterns, body, *refs = row
+    return serial, Packed(patterns, _joined(length, size, refs, body))
+
+
+@lru_cache(1_024)
+def _shared(patterns: bytes) -> bytes:
+    return patterns
+
+
+def _split_key(key: str) -> tuple[str | None, bytes, str]:
+    """Return the text before the digest, the digest, and the hint with its separator. Without a
+    digest, the first two are None and the whole name."""
+    name, separator, hint = key.partition(_HINT)
+    digits = name[-_DIGEST_DIGITS:]
+    prefix = name[:-_DIGEST_DIGITS]
+    if prefix.endswith(":") and not digits.strip("0123456789abcdef"):
+        return prefix, bytes.fromhex(digits), separator + hint
+    return None, name.encode(), separator + hint
+
+
+def _write_varints(body: bytearray, numbers: list[int]) -> None:
+    for number in numbers:
+        rest = number
+        while rest >> 7:
+            body.append(rest & 0x7F | 0x80)
+            rest >>= 7
+        body.append(rest)
+
+
+def _read_varints(body: bytes, at: int, count: int) -> tuple[list[int], int]:
+    """Return the numbers at an offset, and the offset after them."""
+    numbers = []
+    for _ in range(count):
+        number = shift = 0
+        while (byte := body[at]) & 0x80:
+            number |= (byte & 0x7F) << shift
+            at, shift = at + 1, shift + 7
+        numbers.append(number | byte << shift)
+        at += 1
+    return numbers, at
 
 
 def _joined(length: int, size: int, refs: list[Ref], body: bytes) -> bytes:
@@ -111,6 +177,7 @@ def _joined(length: int, size: int, refs: list[Ref], body: bytes) -> bytes:
     return b"".join([header, *[_REF.pack(ref.key, ref.size, ref.crc) for ref in refs], body])
 
 
-def _split(packed: bytes) -> tuple[list[Ref], bytes]:
-    end = _HEADER.size + header_of(packed).refs * _REF.size
-    return [Ref(*fields) for fields in _REF.iter_unpack(packed[_HEADER.size : end])], packed[end:]
+def _split(packed: Packed) -> tuple[Header, list[Ref], bytes]:
+    header, data = header_of(packed), packed.data
+    end = _HEADER.size + header.refs * _REF.size
+    return header, [Ref(*one) for one in _REF.iter_unpack(data[_HEADER.size : end])], data[end:]

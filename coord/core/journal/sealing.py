@@ -18,7 +18,7 @@ from coord.core.domain import CommandSpec
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, JournalTables, count_reference
 from coord.core.state import State
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, share_fields
 from coord.records import dataclass
 
 SEALING_LEVEL: Final = 9
@@ -40,7 +40,7 @@ def sealable_entries(tables: JournalTables, serial: int) -> int:
     journal, task = tables.storage.indexes.get(serial), tables.tasks.tasks.get(serial)
     if journal is None or task is None or journal.last > MAX_SEALED_ENTRIES:
         return 0
-    in_memory = task.journal_size - task.journal_refs[1]
+    in_memory = task.journal_size - task.journal_ref_bytes
     return journal.last if in_memory <= journal.last * _MAX_BYTES_PER_ENTRY else 0
 
 
@@ -80,6 +80,7 @@ def _seal(ctx: Context, tables: JournalTables, task: Task, length: int) -> None:
             entry.outcome = ctx.refs.move_to_disk(task.queue[0], entry.outcome)
             count_reference(task, entry.outcome, 1)
     storage.add_sealed(task.serial, entries, task.journal_size)
+    share_fields(task)
 
 
 SEAL: Final = CommandSpec(

@@ -15,7 +15,15 @@ from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
-from coord.core.journal.packing import Header, decode_packed, encode_packed, header_of, pack, unpack
+from coord.core.journal.packing import (
+    Header,
+    Packed,
+    decode_packed,
+    encode_packed,
+    header_of,
+    pack,
+    unpack,
+)
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
@@ -191,7 +199,7 @@ class Storage:
 
     def __init__(self, limits: Limits) -> None:
         self.rows: Table[EntryId, Entry] = Table("journal", _encode_entry, _decode_entry, place=300)
-        self.sealed: Table[int, bytes] = Table(
+        self.sealed: Table[int, Packed] = Table(
             "sealed_journals", encode_packed, decode_packed, place=301, value_columns=()
         )
         # ---- derived
@@ -477,7 +485,7 @@ def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entr
         ctx.refs.drop(task.queue[0], entry.outcome)
     tables.storage.indexes.discard(task.serial)
     _unlist_all(tables, task.serial)
-    task.journal_refs = (0, 0)
+    task.journal_refs = task.journal_ref_bytes = 0
     grow_journal(tables.tasks, task, -task.journal_size)
     return entries
 
@@ -485,8 +493,8 @@ def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entr
 def count_reference(task: Task, outcome: Value, times: int) -> None:
     """Update `Task.journal_refs` for an outcome that is added (1) or removed (-1)."""
     if type(outcome) is Ref:
-        count, size = task.journal_refs
-        task.journal_refs = (count + times, size + times * outcome.size)
+        task.journal_refs += times
+        task.journal_ref_bytes += times * outcome.size
 
 
 def entries_of(tables: JournalTables) -> Table[EntryId, Entry]:
@@ -559,14 +567,14 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
             grow_journal(tasks, task, size)
 
 
-def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: bytes) -> int:
+def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: Packed) -> int:
     """Count a sealed journal and return its size. Only one with approvals has to be decoded."""
     header, task = header_of(packed), tables.tasks.tasks.get(serial)
     tables.storage.saved_bytes += header.saved_bytes
     ctx.refs.add(OWNERLESS if task is None else task.queue[0], header.refs, header.referenced_bytes)
     if task is not None:
-        task.journal_refs = (header.refs, header.referenced_bytes)
-    if APPROVAL.encode() in packed:
+        task.journal_refs, task.journal_ref_bytes = header.refs, header.referenced_bytes
+    if APPROVAL.encode() in packed.data:
         journal, entries = tables.storage.decoded(serial)
         for entry in entries:
             _index_approval(tables, serial, journal.approvals or {}, entry)

@@ -97,8 +97,8 @@ def take_off(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None
         refs.drop(namespace, task.payload)
         refs.drop(namespace, task.checkpoint)
         refs.drop(namespace, task.result)
-        if task.journal_refs[0]:
-            refs.disown(namespace, *task.journal_refs)
+        if task.journal_refs:
+            refs.disown(namespace, task.journal_refs, task.journal_ref_bytes)
     queue.size -= task.size
     tables.tasks_size -= task.size
     if queue.use is not None:

@@ -186,7 +186,8 @@ class Task:
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
     journal_size: int = 0  # a part of `size`
-    journal_refs: tuple[int, int] = (0, 0)  # the references in its journal, and their bytes
+    journal_refs: int = 0  # the references in its journal
+    journal_ref_bytes: int = 0  # the sum of their sizes
     size: int = 0  # as counted for its queue: see `coord.core.tasks.accounting`
 
     @property
@@ -360,6 +361,7 @@ def _decode_later_fields(task: Task, row: GivenRow) -> None:
     if len(row) > 31 and row[31] is not None:
         key, names, ends_at_ms, keeps = row[31]
         task.wait = Wait(key, tuple(names), ends_at_ms, keeps)
+        share_fields(task)
     if len(row) > 32:
         task.flow, task.parked = row[32] and FlowPlace(*row[32]), row[33]
         _decode_level_8_fields(task, row)
@@ -373,6 +375,26 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
     if len(row) > 36 and row[36] is not None:
         task.cache_key, task.cached_from = row[36][:2]
         task.unshared = (row[36][2], row[36][3]) if len(row[36]) > 2 else None
+
+
+def share_fields(task: Task) -> None:
+    """Replace fields of an idle task by equal objects that other tasks have. Its row stays the
+    same, so the task need not come from `edit`."""
+    task.type, task.since_ms = _shared(task.type), _shared(task.since_ms)
+    task.submitted_ms = _shared(task.submitted_ms)
+    task.submitted_wall_ms = _shared(task.submitted_wall_ms)
+    if (last := task.last_attempt) is not None:
+        worker = _shared(last.worker)
+        last = LastAttempt(worker, last.attempt, last.ended_wall_ms, last.returned)
+        task.last_attempt = last if last.returned else _shared(last)
+    if (wait := task.wait) is not None:
+        key, names = _shared(wait.key), _shared(wait.names)
+        task.wait = _shared(Wait(key, names, wait.ends_at_ms, wait.keeps))
+
+
+@lru_cache(4_096, typed=True)
+def _shared(value: Any) -> Any:
+    return value
 
 
 _shared_name: Final = lru_cache(4_096)(name_in_row)

@@ -80,7 +80,7 @@ def task_extension(tables: TaskTables, task: Task, since_ms: int) -> Extension:
     row = Extension(task.queue[0], task.queue[1], since_ms, size=task.size)
     row.attached_size = tables.blobs.size_owned_by(task.serial)
     has_refs = any(isinstance(one, Ref) for one in (task.payload, task.checkpoint, task.result))
-    row.on_disk = has_refs or task.journal_refs[0] > 0 or row.attached_size > 0
+    row.on_disk = has_refs or task.journal_refs > 0 or row.attached_size > 0
     row.scan_ms = since_ms if task.serial in tables.family.children else 0
     return row
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from types import SimpleNamespace
 
 from coord.core.base.values import ref_of
@@ -30,13 +31,39 @@ def test_the_packed_form_never_changes() -> None:
     ref = ref_of(b"x")
     entries = [
         ('é\0"', 1, b"\0a", 7, 1, "w", 1_000, "", ""),
-        ("b", 3, ref, 7, 1, "w", 990, "", ""),
+        ("b:00112233445566ff\x1fhint", 3, ref, 7, 1, "w", 990, "", ""),
         ("c", 5, b"z", 0, 0, "", 990, "go", "{}"),
     ]
-    text = r'[["é\u0000\"",1,2,1000,7,1,"w","",""],["b",3,-1,-10],["c",5,1,0,0,0,"","go","{}"]]'
-    row = (9, 1, 3, 1_234, text.encode() + b"\0\0az", ref)
+    patterns = rb'[[1,null,""],[3,"b:","\u001fhint"],[5,null,""]]'
+    body = (
+        b'\0\xd0\x0f\x04\x0f\x03\xc3\xa9\0"[7,1,"w","",""]\0a'
+        b"\x01\x13\x08\0\0\x00\x11\x22\x33\x44\x55\x66\xff"
+        b'\x02\0\x01\x12\x02c[0,0,"","go","{}"]z'
+    )
+    row = (9, 2, 3, 1_234, patterns, body, ref)
     assert packing.encode_packed(9, packing.pack(entries, 1_234)) == row
     assert packing.unpack(packing.decode_packed(row)[1]) == entries
+
+
+def test_keys_that_resemble_digests_are_unchanged() -> None:
+    digits = ["0" * 15, "0" * 16, "0" * 17, "A" * 16, "00 11 2233445566", "é" * 200, ""]
+    keys = map("".join, product(("", ":", "f:", "\x1f:"), digits, ("", "\x1f", "\x1fa\x1f")))
+    entries = [(key, 1, bytes(3 * n), n, 1, "w", (-2) ** n, "", "") for n, key in enumerate(keys)]
+    assert packing.unpack(packing.pack(entries, 0)) == entries
+
+
+def test_runs_of_one_handler_share_their_patterns_and_waits() -> None:
+    node, serials = Node(level=9), []
+    for run in range(2):
+        held = node.claimed(b"")
+        node.do(WriteJournal([JournalItem(*held, f"think:{run:016x}\x1fhint", STEP)]))
+        node.do(WaitTask(*held, "wait", ("go",), None))
+        serials.append(serial_of(held[0]))
+    node.do(SealJournals(tuple(serials)))
+    for state in node.machine.state, node.restored().state:
+        first, second = journal_of(state).storage.sealed.values()
+        assert first.patterns is second.patterns
+        assert state.tasks[serials[0]].wait is state.tasks[serials[1]].wait
 
 
 def test_a_journal_from_before_references_is_sealed_after_the_upgrade() -> None:
