@@ -52,7 +52,7 @@ class Timing:
     agent_steady_s: float = 30.0  # agent runs with a retention of a tenth of this time
     suspended: int = 1_000  # tasks that wait with a large journal
     waiting_runs: int = 2_000
-    waiting_s: float = 100.0  # enough for sealing and for the snapshot that follows it
+    waiting_s: float = 15.0  # of idleness: longer than the lull that starts a snapshot
     lost_runs: int = 1_000  # active on a worker that is killed
     active_agents: tuple[int, ...] = ()  # if empty, search for the most
     model_call_s: float = 1.0

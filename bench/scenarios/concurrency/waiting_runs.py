@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import json
+import asyncio
 import statistics
 import time
 from collections.abc import Mapping
@@ -10,26 +10,33 @@ from collections.abc import Mapping
 from bench.apps.agent_work import QUEUE, STEPS
 from bench.errors import BenchError
 from bench.harness.bench import Bench, Metrics
-from bench.harness.workspace import anonymous_bytes, disk_bytes, need_disk, need_memory
+from bench.harness.workspace import anonymous_bytes, cpu_seconds, disk_bytes, need_disk, need_memory
 from bench.scenarios.base import Point, Scenario
+from bench.scenarios.concurrency.waiting_fill import SIGNAL, Filler, run_spec
 from bench.sustained.memory import MB
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem
-from coord.client import TaskSpec, TaskState
+from coord.client import JournalEntry, TaskState
 from coord.client.sync import Client
 
 NAME = "waiting-runs"
+_SYSTEMS = frozenset({"coord", "checkout"})
 _SIZES = (400, 2_000)  # of alternate outcomes
-# More runs than this use one node and smaller outcomes, so that a million fit into 20 GB of disk.
+# More runs than this use one node, smaller outcomes and fewer snapshots, to shorten the fill.
 _MOST_REPLICATED = 100_000
-_SMALL_SIZES = (300, 1_100)
+_SMALL_SIZES = (250, 450)
+_LARGE_SNAPSHOT_BYTES = 2 << 30
+# The fill is far faster than real arrivals. With the default delay, its peak of unsealed journals
+# would determine the size of the process.
+_SEAL_AFTER_MS = 500
 _NODE_BYTES = 700 * MB  # of memory and of disk, apart from the runs
 _RUN_BYTES = 10_000  # of memory, if nothing is sealed
-_DISK_FACTOR = 2.7  # the disk quota leaves space for a copy
-_BATCH = 250
+_DISK_FACTOR = 4  # the values, the log and snapshots
+_IDLE_CORES = 0.1
+_POLL_S = 3.0
 _WAKES = 20
 _STALL_S = 120.0
-_RESTART_MS = 1_800_000
+_LONGEST_S = 3_600  # for a restart or a snapshot
 
 
 def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
@@ -37,44 +44,57 @@ def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
     runs, own, sizes = bench.timing.waiting_runs, system.another(), _SIZES
     if runs > _MOST_REPLICATED:
         own.nodes, sizes = 1, _SMALL_SIZES
+        own.settings |= {"snapshot_bytes": _LARGE_SNAPSHOT_BYTES}
+    seals = own.name == CoordSystem.name  # another checkout may not have this setting
+    if seals:
+        own.settings |= {"seal_after_ms": _SEAL_AFTER_MS}
     outcome_bytes = runs * STEPS * statistics.mean(sizes)
     need_memory(own.nodes * (_NODE_BYTES + runs * _RUN_BYTES))
     need_disk(bench.directory, own.nodes * (_NODE_BYTES + _DISK_FACTOR * outcome_bytes))
     with bench.fresh(own):
+        with own.agent_worker(bench.new_directory("worker")), _connect(own) as client:
+            filler = Filler(own.cluster.endpoints, _real_journal(client, sizes), sizes, seals)
         memory, sample = [], []
         for half in range(runs // 2), range(runs // 2, runs):
-            with own.agent_worker(bench.new_directory("worker")), _connect(own) as client:
-                sample += _fill(client, half, sizes)
-            time.sleep(bench.timing.waiting_s)
+            sample += asyncio.run(filler.fill(half))
+            _wait_until_idle(own, bench.timing.waiting_s)
             memory.append(max(map(anonymous_bytes, own.pids())))
         found = {
             "memory_mb": memory[1] / MB,
             "bytes_per_run": (memory[1] - memory[0]) / len(half),
             "disk_mb": disk_bytes(own.cluster.directory) / own.nodes / MB,
             "restart_s": _restart(own, runs),
+            "restarted_mb": max(map(anonymous_bytes, own.pids())) / MB,
         }
         with own.agent_worker(bench.new_directory("worker")), _connect(own) as client:
             wakes = [_wake_ms(client, one) for one in sample[:: max(1, len(sample) // _WAKES)]]
     label = f"{runs:,} runs, {sizes[0]} and {sizes[1]:,} bytes, {own.nodes}-node cluster"
     # The first wake includes the start of the worker.
-    return {label: found | {"wake_ms": statistics.median(wakes[1:] or wakes)}}
+    wakes = wakes[1:] or wakes
+    return {label: found | {"wake_ms": statistics.median(wakes), "slowest_wake_ms": max(wakes)}}
 
 
 def _connect(system: CoordSystem) -> Client:
     return Client(system.cluster.endpoints, timeout_ms=round(_STALL_S * 1_000))
 
 
-def _fill(client: Client, numbers: range, sizes: tuple[int, int]) -> list[str]:
-    """Submit runs, wait until all are suspended, and return the IDs of some."""
-    sample = []
-    for first in numbers[::_BATCH]:
-        batch = range(first, min(first + _BATCH, numbers.stop))
-        payloads = [json.dumps({"run": str(one), "sizes": sizes}).encode() for one in batch]
-        specs = [TaskSpec(QUEUE, one, type="waiting_run") for one in payloads]
-        sample += [one.task_id for one in client.tasks.submit_many(specs)[:2]]
-        _wait_until_suspended(client, first)
-    _wait_until_suspended(client, numbers.stop)
-    return sample
+def _real_journal(client: Client, sizes: tuple[int, int]) -> list[JournalEntry]:
+    (task,) = client.tasks.submit_many([run_spec("model", sizes)])
+    _wait_until_suspended(client, 1)
+    _wake_ms(client, task.task_id)
+    return client.journal.read(task.task_id)
+
+
+def _wait_until_idle(system: CoordSystem, duration_s: float) -> None:
+    """Wait until the nodes have had no background work, such as a snapshot, for `duration_s`."""
+    began = busy_at = time.monotonic()
+    while time.monotonic() - busy_at < duration_s:
+        before_s = cpu_seconds(system.pids())
+        time.sleep(_POLL_S)
+        if cpu_seconds(system.pids()) - before_s > _IDLE_CORES * _POLL_S * system.nodes:
+            busy_at = time.monotonic()
+        if busy_at - began > _LONGEST_S:
+            raise BenchError(f"the nodes were still busy {_LONGEST_S:,} s after the last write")
 
 
 def _wait_until_suspended(client: Client, runs: int) -> None:
@@ -90,7 +110,7 @@ def _restart(system: CoordSystem, runs: int) -> float:
     for node in system.cluster.node_ids:
         system.cluster.kill(node)
     began = time.monotonic()
-    system.cluster.start(timeout_ms=_RESTART_MS)
+    system.cluster.start(timeout_ms=_LONGEST_S * 1_000)
     with _connect(system) as client:
         _wait_until_suspended(client, runs)
         return time.monotonic() - began
@@ -99,11 +119,13 @@ def _restart(system: CoordSystem, runs: int) -> float:
 def _wake_ms(client: Client, task_id: str) -> float:
     """Return the time from a signal until the run has replayed its journal and completed."""
     began = time.monotonic()
-    client.tasks.signal(task_id, "resume")
+    client.tasks.signal(task_id, SIGNAL)
     client.tasks.wait([task_id], timeout_ms=round(_STALL_S * 1_000))
     elapsed_s = time.monotonic() - began
     if client.tasks.get(task_id).state is not TaskState.COMPLETED:
         raise BenchError(f"run {task_id} did not complete after its signal")
+    if len(client.journal.read(task_id)) != STEPS + 2:  # the signal and the wait
+        raise BenchError(f"run {task_id} executed steps instead of replaying them")
     return elapsed_s * 1_000
 
 
@@ -112,7 +134,11 @@ SCENARIO = Scenario(
     "Ten-step runs that wait for a signal: anonymous memory of the largest node",
     "memory_mb",
     "MB",
-    ("bytes_per_run", "disk_mb", "restart_s", "wake_ms"),
-    (Point(NAME, _measure, frozenset(), own=True, only=frozenset({"coord"}), once=True),),
+    ("bytes_per_run", "disk_mb", "restart_s", "restarted_mb", "wake_ms", "slowest_wake_ms"),
+    (
+        Point(
+            NAME, _measure, frozenset(), own=True, only=_SYSTEMS, once=True
+        ),
+    ),
     higher_is_better=False,
 )
