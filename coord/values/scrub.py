@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.values.front import Values
 
-_STEP_KEYS: Final = 256
+_STEP_KEYS: Final = 64  # reads for clients wait behind a step
 _STEP_BYTES: Final = 1024 * 1024
 _REST_FACTOR: Final = 20  # the pause after a scan, as a multiple of its duration
 _MAX_REST_S: Final = 86_400.0
