@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator
 from typing import Final, Generic, TypeVar
 
-from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.sorted_keys import Serials, SortedKeys, with_serial, without_serial
 
 K = TypeVar("K", bound=Hashable)
 
 _ADMITTED_AT_ONCE: Final = 4  # more than one is needed only after the limit of a key was raised
+_NONE: Final[SortedKeys[int]] = SortedKeys()  # shared; never modified
 
 
 class Line:
@@ -21,11 +22,18 @@ class Line:
     __slots__ = ("holders", "waiting")
 
     def __init__(self) -> None:
-        self.holders: SortedKeys[int] = SortedKeys()
-        self.waiting: SortedKeys[int] = SortedKeys()
+        self.holders: Serials = ()
+        self.waiting: SortedKeys[int] = _NONE
 
     def __contains__(self, serial: int) -> bool:
         return serial in self.holders or serial in self.waiting
+
+    def oldest_holder(self) -> int:
+        return next(iter(self.holders))
+
+    def newest_holder(self) -> int:
+        holders = self.holders
+        return holders.last() if isinstance(holders, SortedKeys) else holders[-1]
 
     def has_room(self, limit: int) -> bool:
         """Return whether a new member gets a turn immediately."""
@@ -49,12 +57,20 @@ class Lines(Generic[K]):
         line = self._lines.get(name)
         if line is None:
             line = self._lines[name] = Line()
-        (line.waiting if waits else line.holders).add(serial)
+        if not waits:
+            line.holders = with_serial(line.holders, serial)
+            return
+        if line.waiting is _NONE:
+            line.waiting = SortedKeys()
+        line.waiting.add(serial)
 
     def remove(self, name: K, serial: int) -> None:
         """Remove a member."""
         line = self._lines[name]
-        (line.holders if serial in line.holders else line.waiting).remove(serial)
+        if serial in line.holders:
+            line.holders = without_serial(line.holders, serial)
+        else:
+            line.waiting.remove(serial)
         if not len(line.holders) and not len(line.waiting):
             del self._lines[name]
 
@@ -66,7 +82,7 @@ class Lines(Generic[K]):
                 return
             serial = line.waiting.first()
             line.waiting.remove(serial)
-            line.holders.add(serial)
+            line.holders = with_serial(line.holders, serial)
             yield serial
 
     def entries(self) -> dict[K, tuple[list[int], list[int]]]:

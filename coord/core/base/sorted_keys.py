@@ -17,7 +17,7 @@ from __future__ import annotations
 import bisect
 from collections.abc import Callable, Iterable, Iterator
 from itertools import accumulate, chain
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 K = TypeVar("K")
 
@@ -191,3 +191,30 @@ class SortedKeys(Generic[K]):
         self._last = self._chunks[-1]
         # Discard the count at the emptied place too: the next chunk may have other keys before it.
         del self._before[max(number, 1) :]
+
+
+Serials: TypeAlias = tuple[int, ...] | SortedKeys[int]
+"""A sorted set that usually has one member. It is a tuple until it gets a second one, because
+`SortedKeys` takes eight times the memory."""
+
+
+def with_serial(serials: Serials, serial: int) -> Serials:
+    """Add a serial that is not in the set. The result replaces the argument."""
+    if isinstance(serials, SortedKeys):
+        serials.add(serial)
+        return serials
+    if not serials:
+        return (serial,)
+    several: SortedKeys[int] = SortedKeys()
+    several.update((*serials, serial))
+    return several
+
+
+def without_serial(serials: Serials, serial: int) -> Serials:
+    """Remove a serial, or raise KeyError. The result is either the same object or empty."""
+    if isinstance(serials, SortedKeys):
+        serials.remove_first(serial)
+        return serials
+    if serial not in serials:
+        raise KeyError(serial)
+    return ()

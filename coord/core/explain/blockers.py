@@ -152,7 +152,7 @@ def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
     if task.needs is None or not task.needs.waits_turn:
         return []
     line = line_of_task(queue, task.needs)
-    holder, ahead = state.tasks[line.holders.first()], line.waiting.rank(task.serial)
+    holder, ahead = state.tasks[line.oldest_holder()], line.waiting.rank(task.serial)
     key, flows, workflow = task.needs.concurrency_key, state.task_tables.flows, ""
     if holder.finished and holder.flow is not None and flows.check_retry(holder) is not None:
         workflow = flows.place_of(holder).workflow_id

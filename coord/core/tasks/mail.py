@@ -11,7 +11,7 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Labels
 from coord.core.base.sharded import ShardedDict
-from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.sorted_keys import Serials, with_serial, without_serial
 from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.flows import Commit
@@ -91,16 +91,12 @@ class Mail:
     def __init__(self) -> None:
         self.hooks: MailHooks
         self.news: list[Name] = []
-        self.waiting: ShardedDict[Name, SortedKeys[int]] = ShardedDict()
+        self.waiting: ShardedDict[Name, Serials] = ShardedDict()
 
     def suspended(self, task: Task) -> None:
         """Index a task that has become SUSPENDED. Its mailboxes may already have messages."""
         for name in awaited_mailboxes(task):
-            serials = self.waiting.get(name)
-            if serials is None:
-                serials = SortedKeys()
-                self.waiting.put(name, serials)
-            serials.add(task.serial)
+            self.waiting.put(name, with_serial(self.waiting.get(name) or (), task.serial))
             self.news.append(name)
 
     def left_line(self, namespace: str, key: str) -> None:
@@ -111,9 +107,7 @@ class Mail:
     def resumed(self, task: Task) -> None:
         """Remove a task that is about to leave that state."""
         for name in awaited_mailboxes(task):
-            serials = self.waiting[name]
-            serials.remove(task.serial)
-            if not len(serials):
+            if not len(without_serial(self.waiting[name], task.serial)):
                 self.waiting.discard(name)
 
 

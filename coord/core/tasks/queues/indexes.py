@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.lines import Lines
-from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.sorted_keys import Serials, with_serial, without_serial
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.needs import Needs, pinned_to
 
@@ -26,8 +26,8 @@ class KeyedTasks:
     def __init__(self) -> None:
         # The scheduling classes that claims may have to look at one by one, now or later.
         self.kinds: dict[ClassKey, int] = {}
-        self.running: dict[str, SortedKeys[int]] = {}
-        self.waiting: dict[str, SortedKeys[int]] = {}
+        self.running: dict[str, Serials] = {}
+        self.waiting: dict[str, Serials] = {}
         self.lines: Lines[tuple[str, int]] = Lines()  # see `coord.core.tasks.queues.turns`
 
     def count(self, key: str) -> int:
@@ -36,7 +36,7 @@ class KeyedTasks:
 
     def oldest(self, key: str) -> int:
         """Return the serial of the unfinished task that was submitted first. The key has some."""
-        return min([one[key].first() for one in (self.running, self.waiting) if key in one])
+        return min([next(iter(one[key])) for one in (self.running, self.waiting) if key in one])
 
     def enter(self, kind: str, needs: Needs, serial: int, *, runs: bool) -> None:
         """Note a task that runs, or waits, from now on. `kind`: its type."""
@@ -72,14 +72,12 @@ class KeyedTasks:
             _remove(self.running if runs else self.waiting, needs.concurrency_key, serial)
 
 
-def _add(index: dict[str, SortedKeys[int]], key: str, serial: int) -> None:
-    index.setdefault(key, SortedKeys()).add(serial)
+def _add(index: dict[str, Serials], key: str, serial: int) -> None:
+    index[key] = with_serial(index.get(key, ()), serial)
 
 
-def _remove(index: dict[str, SortedKeys[int]], key: str, serial: int) -> None:
-    serials = index[key]
-    serials.remove_first(serial)
-    if not len(serials):
+def _remove(index: dict[str, Serials], key: str, serial: int) -> None:
+    if not len(without_serial(index[key], serial)):
         del index[key]
 
 

@@ -62,7 +62,7 @@ def join_line(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> Non
     needs = task.needs._replace(line_owner=_caller_with_key(tables, task, task.needs))
     lines, name, line = queue.keyed.lines, line_name(needs), line_of_task(queue, needs)
     waits = not line.has_room(needs.concurrency_limit)
-    if waits and (newest := line.holders.last()) > task.serial and not tables.tasks[newest].token:
+    if waits and (newest := line.newest_holder()) > task.serial and not tables.tasks[newest].token:
         lines.remove(name, newest)
         lines.add(name, newest, waits=True)
         _set_waiting(tables, queue, newest, waits=True)

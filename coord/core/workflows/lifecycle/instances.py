@@ -176,7 +176,7 @@ def _enter_by_strategy(ctx: Context, tables: FlowTables, workflow: Workflow) -> 
         leaving = list(islice(line.waiting, _LOOKED_AT))
     elif strategy == Strategy.CANCEL_NEWEST and is_in_use:
         leaving = [workflow.serial]
-        why = (int(Why.KEY_IN_USE), tables.workflows[line.holders.first()].name[1])
+        why = (int(Why.KEY_IN_USE), tables.workflows[line.oldest_holder()].name[1])
     elif strategy == Strategy.CANCEL_OLDEST and is_in_use:
         oldest = list(islice(chain(line.holders, line.waiting), _LOOKED_AT))
         live = [serial for serial in oldest if tables.workflows[serial].state in GOES_ON]

@@ -166,7 +166,7 @@ def turn_text(tables: FlowTables, workflow: Workflow) -> str:
     key, line = f"concurrency key {workflow.turn.key!a}", line_of(tables, workflow)
     if blocks_key(workflow):
         return f"it blocks {key}, with {len(line.waiting)} waiting: {_remedy(workflow)}"
-    holder, ahead = tables.workflows[line.holders.first()], line.waiting.rank(workflow.serial)
+    holder, ahead = tables.workflows[line.oldest_holder()], line.waiting.rank(workflow.serial)
     state = holder.state.name.lower().replace("_", " ")
     text = f"{key} is held by workflow {holder.name[1]!a} ({state})"
     text += f", and {ahead} more {'is' if ahead == 1 else 'are'} ahead" if ahead else ""
