@@ -15,7 +15,9 @@ import pytest
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskHandle, TaskState
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.invariants import check_state
+from coord.core.journal.queries import journal_of
 from coord.core.machine import Machine
+from coord.core.tasks.records import serial_of
 from coord.node.node import Hardware
 from coord.recovery.backups import restore_file
 from coord.recovery.recover import count_missing_values
@@ -24,6 +26,7 @@ from coord.recovery.stopped import open_stopped
 from tests.compat import in_flight, log_tool
 from tests.compat.in_flight import IN_A_BLOB, ON_DISK, serving, translate, until, working
 from tests.support.secure_nodes import CLUSTER
+from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
 LEVEL = 8
@@ -148,7 +151,7 @@ async def test_the_work_of_the_release_finishes(
         (file,) = (tmp_path / "backup").glob("*.backup")
         restore_file(file, None, Target(folder / "n1", CLUSTER, "n1", True))
     async with (
-        serving(folder, clocks.hardware) as (nodes, connect),
+        serving(folder, clocks.hardware, seal_after_ms=200) as (nodes, connect),
         connect(facts["admin"]) as client,
     ):
         assert (await client.cluster.level()).level == LEVEL
@@ -168,6 +171,12 @@ async def test_the_work_of_the_release_finishes(
                 await eve.workflows.decide(name, "editor", approve=True)
         await clocks.skip(client, 2)
         await finish_plain_work(client, facts)
+        sealed = journal_of(nodes.running[0].server.backend.state).storage.sealed
+        if level == LEVEL:
+            assert not sealed
+        else:
+            idle = {serial_of(facts[name]) for name in ("order", "dead", "parent")}
+            await eventually(lambda: idle <= set(sealed))
         async with working(client):
             await finish_handlers(client, facts)
         assert in_flight.paid == []
