@@ -186,6 +186,12 @@ class HeldTask:
         else:
             self._end_callbacks.append(callback)
 
+    def drop_callbacks(self) -> None:
+        """Call this once the handler has ended. The callbacks refer back to this object, so the
+        whole attempt would stay in memory until the garbage collector finds it."""
+        self._cancel_callbacks.clear()
+        self._end_callbacks.clear()
+
     def new_use(self) -> int:
         """Return a number for the next use of a limit. Any thread may call this."""
         with self._lock:

@@ -113,6 +113,7 @@ class Branches:
         """Stop following tasks, and free what they refer to."""
         self._root_task = self.root.work = None
         self._others.clear()
+        self.on_activity = lambda: None
 
     @property
     def alone(self) -> bool:

@@ -14,6 +14,7 @@ import inspect
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
+from types import FunctionType
 from typing import Any, Final, NamedTuple
 
 import pydantic
@@ -111,6 +112,8 @@ def _rejects(function: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> b
 
 def name_of(function: object) -> str:
     """Return the name of a step's function."""
+    if type(function) is FunctionType and function.__name__:
+        return function.__name__
     while isinstance(function, functools.partial):
         function = function.func
     return str(getattr(function, "__name__", None) or type(function).__name__)

@@ -43,6 +43,7 @@ _ENTRY_POINTS: Final = (
     "concurrent.futures.",
     "threading.",
 )
+_PLAIN: Final = (str, bytes, int, bool, float, type(None))
 _SCALARS: Final = (bool, int, float, Enum, UUID, Decimal, date, time, timedelta, PurePath)
 
 
@@ -78,6 +79,7 @@ class Code:
         self.is_entry_point = f"{module}.".startswith(_ENTRY_POINTS)
         self.is_library = f"{module}.".startswith(_LIBRARIES)
         self._frames: dict[int, str] = {}
+        self._defaults: tuple[object, str] = None, ""  # the last ones, and their text
 
     @functools.cached_property
     def behavior(self) -> str:
@@ -99,6 +101,16 @@ class Code:
             one.argval for one in dis.get_instructions(self._code) if one.opname == "STORE_DEREF"
         }
         return tuple(at for at, name in enumerate(self._code.co_freevars) if name not in assigned)
+
+    def describe_defaults(self, defaults: tuple[object, ...] | None) -> str | None:
+        """Return the text for a function's default values, or None if it may differ by run."""
+        known, text = self._defaults
+        if known is not defaults:
+            if any(type(one) not in _PLAIN for one in defaults or ()):
+                return None
+            text = Describer().values(defaults or ())
+            self._defaults = defaults, text
+        return text
 
     def frame(self, offset: int) -> str:
         """Return the part of a site for the instruction at this offset."""
@@ -188,6 +200,10 @@ class Describer:
 
     def function(self, function: Callable[..., Any], args: Iterable[object]) -> tuple[str, str]:
         """Return the hints `function` and `state` of a call."""
+        if type(function) is FunctionType and not (function.__closure__ or function.__kwdefaults__):
+            code = code_of(function.__code__, function.__globals__)
+            if (defaults := code.describe_defaults(function.__defaults__)) is not None:
+                return code.behavior, _state(tuple(map(type, args)), defaults)
         while isinstance(function, functools.partial):
             function = function.func
         bound: list[object] = []
@@ -209,7 +225,7 @@ class Describer:
         return ",".join([self._value(one) for one in islice(values, _MAX_ITEMS)])
 
     def _value(self, value: object) -> str:
-        if value is None or type(value) in (str, bytes, int, bool, float):
+        if type(value) in _PLAIN:
             return _describe(value, 0)
         known = self._seen.get(id(value))
         if known is None:

@@ -256,6 +256,7 @@ class Run:
             self.branches.close()
             self._raised.clear()
             self._escaped = None
+            self._unwind = lambda: None  # the handler's task refers back to this run
 
     async def _drop_failures(self) -> None:
         keys = [] if self._escaped is None else self._failures_in(self._escaped)

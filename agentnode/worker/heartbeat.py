@@ -147,7 +147,8 @@ class Heartbeats:
         if held.has_checkpoint or held.has_progress:
             due = min(due, renewed_at + self._report_wait_s(held))
         self._set_due(held, due)
-        self._await_expiry(held)
+        if held.key not in self._timers:  # a timer that is too early starts the next one
+            self._await_expiry(held)
 
     def _set_due(self, held: HeldTask, due: float) -> None:
         """Wake `run` only if it would oversleep, because it then examines every task."""
@@ -156,9 +157,6 @@ class Heartbeats:
             self._wake.set()
 
     def _await_expiry(self, held: HeldTask) -> None:
-        timer = self._timers.pop(held.key, None)
-        if timer is not None:
-            timer.cancel()
         self._timers[held.key] = asyncio.get_running_loop().call_at(
             held.lease_expires, self._expire, held, held.lease_start
         )

@@ -364,6 +364,7 @@ class Worker:
             if handler is not None and not handler.done():
                 await self._wait_for_stuck(held, handler)
                 await self._charges.report(held)
+            held.drop_callbacks()
         finally:
             self._offer.handler_ended(held)
             self._work.free_slot(held.claim)
