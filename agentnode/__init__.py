@@ -12,13 +12,16 @@ else:
 
     def _load() -> None:
         """Import all public names together, so that no later use stalls an event loop."""
+        from contextlib import nullcontext
+
+        from coord.embedded.finder import quick_imports
         from coord.embedded.spawning import preload_for_script
         from coord.terminal.imports import collector_paused
 
         if "__all__" in globals():
             return
         starts_store = preload_for_script()
-        with collector_paused():
+        with collector_paused(), quick_imports() if starts_store else nullcontext():
             import agentnode.exports as public
 
             if not starts_store:  # see `agentnode.base.logs`

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import difflib
 import re
+import zoneinfo
 from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
@@ -16,7 +17,6 @@ from importlib import resources
 from itertools import takewhile
 from os.path import commonprefix
 from typing import Final, NamedTuple, Protocol
-from zoneinfo import ZoneInfo
 
 import tzdata  # type: ignore[import-untyped]
 from cronsim import CronSim, CronSimError
@@ -234,9 +234,9 @@ def _zone_names() -> frozenset[str]:
 
 
 @cache
-def _load_zone(name: str) -> ZoneInfo:
+def _load_zone(name: str) -> zoneinfo.ZoneInfo:
     with resources.files(tzdata).joinpath("zoneinfo", *name.split("/")).open("rb") as file:
-        return ZoneInfo.from_file(file, name)
+        return zoneinfo.ZoneInfo.from_file(file, name)
 
 
 def _unknown_zone(name: str) -> CronError:

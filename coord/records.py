@@ -65,25 +65,26 @@ def _constructor(owner: Any) -> Any:
     fields = owner.__dataclass_fields__
     scope: dict[str, Any] = {"__set": object.__setattr__, "__factory": _Factory()}
     assign = "__set(self, {!r}, {})" if owner.__dataclass_params__.frozen else "self.{} = {}"
-    parameters, lines = ["self"], []
+    lines, defaults = [], []
     for name, one in fields.items():
-        parameter = value = name
+        value = name
         if one.default_factory is not dataclasses.MISSING:
             scope[f"__make_{name}"] = one.default_factory
-            parameter = f"{name}=__factory"
+            defaults.append(scope["__factory"])
             value = f"__make_{name}() if {name} is __factory else {name}"
         elif one.default is not dataclasses.MISSING:
-            scope[f"__default_{name}"] = one.default
-            parameter = f"{name}=__default_{name}"
-        parameters.append(parameter)
+            defaults.append(one.default)
+        elif defaults:
+            raise TypeError(f"the fields of {owner.__name__} that have defaults must come last")
         lines.append(assign.format(name, value))
     lines.append("self.__post_init__()" if hasattr(owner, "__post_init__") else "pass")
     # Annotations are resolved in a function's globals, so `scope` becomes a closure instead.
-    source = f"def make({', '.join(scope)}):\n def __init__({', '.join(parameters)}): "
+    source = f"def make({', '.join(scope)}):\n def __init__(self, {', '.join(fields)}): "
     made: dict[str, Any] = {}
     module = getattr(sys.modules.get(owner.__module__), "__dict__", {})
     exec(f"{source}{'; '.join(lines)}\n return __init__", module, made)
     function = made["make"](**scope)
+    function.__defaults__ = tuple(defaults) or None
     function.__qualname__ = f"{owner.__qualname__}.__init__"
     function.__annotations__ = {**{name: one.type for name, one in fields.items()}, "return": None}
     return function

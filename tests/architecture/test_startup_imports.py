@@ -99,6 +99,7 @@ assert gc.isenabled() and gc.get_freeze_count() <= frozen
 
 QUIET_RUN = """
 import logging, os, sys
+os.environ.pop("COORD_ENDPOINTS", None)
 os.environ["COORD_DIR"] = sys.argv[1]
 from agentnode import Agent, Context, Retry
 

@@ -156,3 +156,11 @@ def test_a_default_cannot_slip_to_a_later_field():
         class Span(records.NamedTuple):
             start: int = 0
             end: int
+
+    @records.dataclass(slots=True)
+    class Range:
+        start: int = 0
+        end: int
+
+    with pytest.raises(TypeError, match="must come last"):
+        Range(1)

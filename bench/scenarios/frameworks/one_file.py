@@ -39,6 +39,7 @@ def _start(product: str, folder: Path, run_id: str) -> dict[str, float]:
     argv = [sys.executable, str(ROOT / f"bench/apps/one_file_{product}.py"), run_id]
     env = {k: v for k, v in os.environ.items() if not k.startswith(("COORD_", "DBOS"))}
     env["XDG_CONFIG_HOME"] = str(folder)  # hides the file of `coord login`
+    env.pop("PYTHONDONTWRITEBYTECODE", None)  # installed packages have cached bytecode
     began_s = time.monotonic()
     with subprocess.Popen(
         argv, cwd=folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE
