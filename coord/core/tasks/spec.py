@@ -5,14 +5,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 from coord.core.base.bounds import check_bytes, check_labels, invalid, out_of_range, validate_name
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, size_of
 from coord.core.scheduling.needs import Needs, check_needs
-from coord.records import NamedTuple
 
 
 class OnExhausted(IntEnum):
