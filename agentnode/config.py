@@ -62,6 +62,8 @@ class WorkerConfig:
     restart_stuck_after_ms: int = 0
 
     def __post_init__(self) -> None:
+        if isinstance(self.queues, str) and len(self.queues) > 1:
+            raise ValueError(f"queues: must be a list of names, such as [{self.queues!r}]")
         if not self.queues or not all(self.queues):
             raise ValueError("queues: specify at least one queue, as in --queues a,b")
         for name, low, high in (

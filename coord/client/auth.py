@@ -20,6 +20,7 @@ from coord.client.auth_types import (
 )
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
+from coord.client.name_lists import name_list
 from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
@@ -105,7 +106,7 @@ class Auth:
         `expected_revision` differs from the user's `mod_revision`, which indicates a concurrent
         update. An `expected_revision` of 0 requires that the user does not exist.
         """
-        bindings = [_as_binding(role) for role in roles]
+        bindings = [_as_binding(role) for role in name_list("roles", roles)]
         hashed = await _hash_of(password)
 
         def build(header: common_pb2.RequestHeader) -> pb.PutUserRequest:
@@ -161,7 +162,7 @@ class Auth:
     ) -> None:
         """Create a role or replace its rules. Rules are strings such as `submit queue:mail-*`; see
         `Rule.parse`. `expected_revision` works as in `put_user`."""
-        parsed = [one for rule in rules for one in _as_rules(rule)]
+        parsed = [one for rule in name_list("rules", rules) for one in _as_rules(rule)]
 
         def build(header: common_pb2.RequestHeader) -> pb.PutRoleRequest:
             rows = [pb.Rule(verb=r.verb, thing=r.thing, first=r.first, end=r.end) for r in parsed]
@@ -207,7 +208,7 @@ class Auth:
         """Create a token for a user, by default the caller. The token expires after `ttl_ms`; with
         0 it is valid until revoked. Pass `roles` to restrict the token to what both the user and
         those roles allow."""
-        narrowed = tuple(roles)
+        narrowed = name_list("roles", roles)
 
         def fill(request: pb.CreateTokenRequest) -> None:
             request.user, request.ttl_ms, request.note = user, to_ms(ttl_ms), note
@@ -236,7 +237,7 @@ class Auth:
         cluster its text is empty, which clients treat as no token."""
         if self._core.caller.discovery.access.security is None:
             return NewToken("")
-        narrowed = tuple(roles)
+        narrowed = name_list("roles", roles)
 
         def fill(request: pb.CreateTokenRequest) -> None:
             request.task_id, request.fencing_token = task.task_id, task.fencing_token

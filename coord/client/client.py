@@ -25,6 +25,7 @@ from coord.client.kv import Kv
 from coord.client.limits import Limits
 from coord.client.locks import Locks
 from coord.client.mailboxes.mailboxes import Mailboxes
+from coord.client.name_lists import name_list
 from coord.client.primitives.barriers import Barriers
 from coord.client.primitives.elections import Elections
 from coord.client.primitives.grants import Grants
@@ -107,7 +108,7 @@ class Client:
             kind=kind,
             name=name or f"{socket.gethostname()}:{os.getpid()}",
             labels=dict(labels or {}),
-            queues=tuple(queues),
+            queues=name_list("queues", queues),
             slots=slots,
             compress=compress,
             store=directory_of(parts[0]) if end_session else None,
@@ -165,7 +166,7 @@ class Client:
     def report_stuck(self, task_ids: Sequence[str]) -> None:
         """Report tasks whose handlers ignore cancellation and still occupy their slots. Workers
         call this, and `sessions.list` shows the tasks. Must be called on the event loop."""
-        self._core.keeper.report_stuck(task_ids)
+        self._core.keeper.report_stuck(name_list("task_ids", task_ids))
 
     def on_session_lost(self, callback: Callable[[int], object]) -> Callable[[], None]:
         """Register a callback that receives the session ID when the cluster reports that the

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
+from coord.client.name_lists import name_list
 from coord.client.offers import SET_WORKER, WorkerOffer
 from coord.client.paging import Pager
 from coord.client.scheduling_types import (
@@ -59,7 +60,8 @@ class Workers:
         not affected. If it has to open a new session, it repeats the offer before claiming
         anything.
         """
-        offer = WorkerOffer(tuple(types), dict(labels or {}), dict(resources or {}), slots, version)
+        types = name_list("types", types)
+        offer = WorkerOffer(types, dict(labels or {}), dict(resources or {}), slots, version)
         deadline = self._core.deadline(timeout_ms)
         async with self._in_turn:
             await self._declare(offer, deadline)

@@ -21,6 +21,7 @@ from agentnode.sdk.agent import Agent
 from agentnode.sdk.connections import provided, provided_workers
 from coord.channels import served_in_process
 from coord.client import Client, Credentials
+from coord.client.name_lists import name_list
 from coord.client.transport.stand_in import StandIn, standing_in
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.durations import to_seconds
@@ -79,7 +80,7 @@ class LocalCluster:
         self._crashes = Crashes(seed, to_permille(crash_permille), crash_at)
         self._replays = Replays()
         self._start = start
-        self._roles = tuple(roles)
+        self._roles = name_list("roles", roles)
         self._worker_token = ""
         self._stack = AsyncExitStack()
         self._fleets: list[Fleet] = []
@@ -128,7 +129,7 @@ class LocalCluster:
         """
         registry = tasks.registry if isinstance(tasks, Agent) else tasks
         config = WorkerConfig(
-            queues=tuple(queues) or tuple(registry.queues) or ("default",),
+            queues=name_list("queues", queues) or tuple(registry.queues) or ("default",),
             slots=slots,
             name=name,
             labels=dict(labels or {}),
@@ -235,7 +236,8 @@ class LocalCluster:
                 self._worker_token = (await self._client.auth.create_token(_WORKER)).text
             self._admin_token = admin.text if admin else ""
             for_threads = cast(asyncio.AbstractEventLoop, ThreadLoop(loop, self._time))
-            enter(standing_in(StandIn(_ADDRESS, self._token, for_threads, threading.get_ident())))
+            thread = threading.get_ident()
+            enter(standing_in(StandIn(_ADDRESS, self._token, for_threads, thread, self._wall_ns)))
             enter(provided(lambda: self.client))
             enter(provided_workers(self._hosted_worker))
             await self._client.open_session()

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
+from coord.client.name_lists import name_list
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import checked, groups, item_results, journal_entry, size_of
 from coord.client.tasks.methods import COMPLETE, FAIL, HEARTBEAT, RELEASE
@@ -118,7 +119,7 @@ class HeldTasks:
                 task_id=task.task_id,
                 fencing_token=task.fencing_token,
                 key=key,
-                signals=signals,
+                signals=name_list("signals", signals),
                 timeout_ms=to_ms(wait_ms),
                 keep_concurrency=keep_concurrency,
                 journal_length=journal_length,

@@ -16,6 +16,7 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
 from coord.client.journal_types import RunChange
+from coord.client.name_lists import name_list
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.paging import Pager
 from coord.client.task_spec import TaskOptions, TaskSpec
@@ -355,6 +356,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         You can pass any number of tasks, and the client requests them in batches. After a timeout
         it still fetches the remaining batches, which takes additional time.
         """
+        task_ids = name_list("task_ids", task_ids)
         waiting = Waiting(self._core, omit_payload, self._core.deadline(timeout_ms))
         tasks = await waiting.run(list(dict.fromkeys(task_ids)))
         found = {task.task_id: task for task in await whole_tasks(self._core, tasks, None)}
@@ -371,6 +373,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         """Yield the tasks as they finish. Raises DeadlineError if they have not all finished within
         `wait_ms` (default: no limit), and NotFoundError if a task does not exist. `timeout_ms`
         limits how long a node may take to respond."""
+        task_ids = name_list("task_ids", task_ids)
         ends = Ends(self._core, omit_payload, to_ms(wait_ms), timeout_ms)
         async with aclosing(ends.run(list(dict.fromkeys(task_ids)))) as tasks:
             async for task in tasks:

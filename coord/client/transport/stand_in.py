@@ -24,6 +24,7 @@ class StandIn(NamedTuple):
     token: Callable[[], str]
     loop: asyncio.AbstractEventLoop
     thread: int
+    unix_ns: Callable[[], int]
 
 
 _active: list[StandIn] = []
