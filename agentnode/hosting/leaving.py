@@ -19,30 +19,32 @@ _POLL_S: Final = 0.1
 _ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
 
 
-class EffectCounter:
-    """The journal of one attempt. `unfinished` counts the effects that have no outcome yet."""
+class EffectTracker:
+    """The journal of one attempt. `unfinished` has the keys of its effects in progress."""
 
     def __init__(self, journal: JournalApi) -> None:
         self._journal, self.read = journal, journal.read
-        self._begun: set[str] = set()  # a write may be repeated
-        self._ended = 0
-
-    @property
-    def unfinished(self) -> int:
-        return len(self._begun) - self._ended
+        self.unfinished: set[str] = set()
 
     async def write(
         self, task: ClaimedTask, items: Sequence[JournalWrite]
     ) -> Sequence[JournalResult]:
-        self._begun.update(one.key for one in items if one.state == JournalState.EFFECT_BEGUN)
+        self.unfinished.update(one.key for one in items if one.state == JournalState.EFFECT_BEGUN)
         results = await self._journal.write(task, items)
-        self._ended += sum(one.state in _ENDS for one in items)
-        if self.unfinished <= 0:
-            self._begun, self._ended = set(), 0
+        for item, (known, _) in zip(items, results, strict=True):
+            if item.state in _ENDS:
+                self.unfinished.discard(item.key)
+            elif item.state == JournalState.EFFECT_BEGUN:
+                # A repeated write finds its own entry. Any other entry prevents the effect.
+                own = item.state, task.fencing_token
+                if known is None or (known.state, known.fencing_token) == own:
+                    self.unfinished.add(item.key)  # the same request may have ended it before
+                else:
+                    self.unfinished.discard(item.key)
         return results
 
 
-async def release_between_effects(attempts: Mapping[HeldTask, EffectCounter], wait_ms: int) -> None:
+async def release_between_effects(attempts: Mapping[HeldTask, EffectTracker], wait_ms: int) -> None:
     """After `wait_ms`, stop each attempt as soon as it has no effect in progress."""
     await asyncio.sleep(wait_ms / 1_000)
     if busy := [held.claim.task_id for held, one in attempts.items() if one.unfinished]:

@@ -17,7 +17,7 @@ from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
-from agentnode.hosting.leaving import EffectCounter
+from agentnode.hosting.leaving import EffectTracker
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.runners.process_pool import IsolatingRunner
 
@@ -37,10 +37,10 @@ class HostedRunner(IsolatingRunner):
         self._max_computing = max(2, os.cpu_count() or 1)
         self._computing: set[HeldTask] = set()
         self._changed = asyncio.Event()
-        self.attempts: dict[HeldTask, EffectCounter] = {}
+        self.attempts: dict[HeldTask, EffectTracker] = {}
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
-        journal = self.attempts[held] = EffectCounter(services.journal)
+        journal = self.attempts[held] = EffectTracker(services.journal)
         try:
             return await self._run(held, replace(services, journal=journal))
         finally:

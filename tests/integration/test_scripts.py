@@ -9,6 +9,7 @@ import signal
 import sys
 from contextlib import AsyncExitStack
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import structlog
@@ -16,8 +17,9 @@ import structlog
 from agentnode import Agent, Context
 from agentnode.errors import ClusterUnreachableError, LoadError
 from agentnode.hosting import host
+from agentnode.hosting.leaving import EffectTracker
 from agentnode.runners.loading import load_registry
-from coord.client import Client
+from coord.client import Client, JournalResult, JournalState, JournalWrite, TaskHandle
 from coord.embedded.store import close_stores
 from coord.localcluster import LocalCluster, free_base_port
 from tests.support.page_project import save_files
@@ -267,3 +269,20 @@ async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(mon
         await asyncio.to_thread(agent.run, own)
         assert [(await one.status()).name for one in handles] == ["READY", "READY"]
     assert sent == ["mail"]
+
+
+async def test_an_effect_that_begins_again_still_delays_the_exit():
+    journal = AsyncMock()
+    effects, task = EffectTracker(journal), TaskHandle("t1", 2)
+
+    async def write(state, key, known=None):
+        journal.write.return_value = [JournalResult(known, None)]
+        await effects.write(task, [JournalWrite(JournalState[f"EFFECT_{state}"], key)])
+        return bool(effects.unfinished)
+
+    for step in "BEGUN a", "BEGUN b", "NOT_DONE b", "BEGUN b", "DONE a", "DONE a":
+        assert await write(*step.split())
+    assert await write("BEGUN", "b", Mock(state=JournalState.EFFECT_BEGUN, fencing_token=2))
+    assert not await write("DONE", "b")
+    for state in JournalState.EFFECT_DONE, JournalState.EFFECT_BEGUN:  # by an earlier attempt
+        assert not await write("BEGUN", "c", Mock(state=state, fencing_token=1))
