@@ -13,6 +13,7 @@ from coord.cli.common import COMMON, DEFAULT_ENDPOINTS, Common
 from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goes with output_of
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError
 from coord.cli.output import Format, Output, note
+from coord.cli.task_ids import with_task_ids
 from coord.cli.values import is_endpoint, text_argument
 from coord.client import Client
 from coord.client.transport.errors import CoordError, NoLeaderError, TooStaleError, UnavailableError
@@ -155,7 +156,7 @@ def check_endpoints(text: str) -> str:
 async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any) -> None:
     cli = Remote(common, may_use_store=body.__name__ != "login")  # a store has no users
     try:
-        await body(cli, **values)
+        await body(cli, **await with_task_ids(values, cli.client))
         if cli.cut_note:
             cli.out.flush()
             note(cli.cut_note)
