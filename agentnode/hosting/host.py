@@ -113,7 +113,8 @@ class Host:
             from agentnode.worker.pause_guard import PauseGuard
 
             def start(latest: Registry) -> AbstractAsyncContextManager[Started]:
-                return working(latest, self._config(latest, options), cluster, is_server=is_server)
+                own, is_auto = self._config(latest, options), options.get("slots") == "auto"
+                return working(latest, own, cluster, is_server=is_server, auto_slots=is_auto)
 
             endpoints, origin = cluster.target
             names = Names(registry)
@@ -142,7 +143,10 @@ class Host:
         if isinstance(queues, str):
             raise TypeError(f"queues must be a list of names, such as [{queues!r}]")
         kinds = {one.is_async or one.process for one in registry}
-        given.setdefault("slots", _THREAD_SLOTS if kinds == {False} else _COROUTINE_SLOTS)
+        if given.get("slots", "auto") == "auto":  # a test cluster has no load to measure
+            given["slots"] = _THREAD_SLOTS if kinds == {False} else _COROUTINE_SLOTS
+        elif not isinstance(given["slots"], int):
+            raise ValueError(f'slots: must be an integer or "auto", not {given["slots"]!r}')
         name = f"{socket.gethostname()}:{getpid()}"
         return WorkerConfig(tuple(dict.fromkeys(queues)), name=name, **(_TIMEOUTS | given))
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from agentnode.hosting.namesakes import belongs_to_namesake
 from agentnode.hosting.quiet import notify
@@ -20,7 +21,19 @@ from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.run_specs import ARGUMENTS_LABEL, CONFLICT, RETENTION_MS, digest_of, run_spec
 from agentnode.sdk.workflow import WorkflowFunction
-from coord.client import Client, CoordError, PayloadForm, Task, TaskFailedError, WorkflowFailedError
+from coord.client import (
+    Client,
+    CoordError,
+    FailedPreconditionError,
+    PayloadForm,
+    Task,
+    TaskFailedError,
+    WorkflowFailedError,
+)
+from coord.client.transport.stand_in import stand_in
+from coord.terminal.text import duration
+
+_FRESH_RESULT_MS: Final = 600_000
 
 
 class Run(ABC):
@@ -30,6 +43,7 @@ class Run(ABC):
 
     def __init__(self, name: str, digest: str, run_id: str | None) -> None:
         self._name, self._digest, self._id = name, digest, run_id
+        self._called_ms = (test.unix_ns() if (test := stand_in()) else time.time_ns()) // 1_000_000
 
     async def finish(self, client: Client) -> Any:
         """Start or resume the run, and return its result."""
@@ -37,17 +51,35 @@ class Run(ABC):
             return await self._finish(client, *await self._start(client, self._id))
         call = (type(self).__name__, *self.queues, self._name, self._digest)
         while True:
-            async with automatic_id(client, call) as run_id:
+            async with automatic_id(client, call) as (run_id, was_interrupted):
                 ref, existed = await self._start(client, run_id)
-                if not existed or not await _is_cancelled(client, ref):
-                    return await self._finish(client, ref, existed)
+                if was_interrupted and not existed:
+                    notify(f"starting {self._name} again: its unfinished call has no recorded run")
+                state, ended_ms = await _ending(client, ref) if existed else ("", 0)
+                if state == "CANCELLED":
+                    continue
+                age_ms = self._called_ms - ended_ms if state == "COMPLETED" else 0
+                if age_ms <= _FRESH_RESULT_MS:
+                    return await self._finish(client, ref, existed, age_ms)
+            # Only the caller knows whether this repeats the old call or asks for new work.
+            raise FailedPreconditionError(
+                f"{self._completed(ref, age_ms)}. Pass id={run_id!r} to get its result, or repeat "
+                "this call to start a new run",
+                "UNCOLLECTED_RESULT",
+                {"id": run_id},
+            )
 
-    async def _finish(self, client: Client, ref: Ref, existed: bool) -> Any:
+    def _completed(self, ref: Ref, age_ms: int) -> str:
+        return f"an interrupted call of {self._name} ({ref}) completed {duration(age_ms)} ago"
+
+    async def _finish(self, client: Client, ref: Ref, existed: bool, age_ms: int = 0) -> Any:
         if existed and await belongs_to_namesake(client, ref, self._name, self.queues):
             raise self._conflict(ref)
         retrier = Retrier(client, ref)
         if existed and await retrier.retry():
             notify(f"retrying {self._name} ({ref}), which failed earlier")
+        elif age_ms > 0:
+            notify(f"{self._completed(ref, age_ms)}: returning its result")
         elif existed and self._id is None:
             notify(f"resuming {self._name} ({ref}), which was interrupted")
         while True:
@@ -196,6 +228,10 @@ def run_of(
     return _WorkflowRun(function, args, kwargs, run_id)
 
 
-async def _is_cancelled(client: Client, ref: Ref) -> bool:
-    runs = client.tasks if ref.kind == "task" else client.workflows
-    return (await runs.get(ref.id, omit_large=True)).state.name == "CANCELLED"
+async def _ending(client: Client, ref: Ref) -> tuple[str, int]:
+    """Return the name of a run's state, and the Unix time at which it ended."""
+    if ref.kind == "task":
+        task = await client.tasks.get(ref.id, omit_large=True)
+        return task.state.name, task.finished_unix_ms
+    workflow = await client.workflows.get(ref.id, without_nodes=True, omit_large=True)
+    return workflow.state.name, workflow.ended_unix_ms

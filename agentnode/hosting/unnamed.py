@@ -20,20 +20,22 @@ _PREFIX: Final = "agentnode/runs/"
 
 
 @asynccontextmanager
-async def automatic_id(client: Client, call: Sequence[str]) -> AsyncIterator[str]:
-    """Yield the ID of an interrupted run of this call, or else a new one."""
-    prefix = f"{_PREFIX}{hashlib.sha256(ascii(call).encode()).hexdigest()[:24]}/"
+async def automatic_id(client: Client, call: Sequence[str]) -> AsyncIterator[tuple[str, bool]]:
+    """Yield the ID of an interrupted run of this call and True, or else a new ID and False."""
+    namespace = client._discovery.access.credentials.namespace
+    folder = f"{namespace}/{_PREFIX}" if namespace else _PREFIX  # namespaces share one key space
+    prefix = f"{folder}{hashlib.sha256(ascii(call).encode()).hexdigest()[:24]}/"
     run_id = f"run-{uuid.uuid4().hex[:16]}"
     try:
         key = await _claim(client, prefix, run_id)
     except PermissionDeniedError:
-        notify(f"pass id= to make this run resumable, or allow this user to write {_PREFIX}*")
+        notify(f"pass id= to make this run resumable, or allow this user to write {folder}*")
         key = ""
     if not key:
-        yield run_id
+        yield run_id, False
         return
     try:
-        yield key.removeprefix(prefix)
+        yield key.removeprefix(prefix), key != prefix + run_id
     except (TaskFailedError, WorkflowFailedError, ValueError):  # or the result has another type
         await client.kv.delete(key)
         raise

@@ -41,12 +41,14 @@ class Started(NamedTuple):
 
 @asynccontextmanager
 async def working(
-    registry: Registry, config: WorkerConfig, cluster: Cluster, *, is_server: bool
+    registry: Registry, config: WorkerConfig, cluster: Cluster, *, is_server: bool, auto_slots: bool
 ) -> AsyncIterator[Started]:
     """Start a worker, and yield it once it is ready. At the end of the block, running
     handlers get time to finish, unless the block was interrupted."""
     if cluster.is_embedded and (not is_server or ipython_shell()):
         config = replace(config, lease_ttl_ms=_EMBEDDED_TTL_MS)
+    if auto_slots:
+        config = replace(config, slots=1)
     drain_ms = config.drain_timeout_ms
     if is_server:
         load_structlog()  # later, the import would stall the application's requests
@@ -61,7 +63,7 @@ async def working(
         kind="worker",
         labels={**session_labels(is_server=is_server), **config.labels},
         queues=config.queues,
-        slots=config.slots,
+        slots=0 if auto_slots else config.slots,  # load reports carry automatic slots
     )
     with logging_quietly():
         async with client, aclosing(HostedRunner(registry)) as runner:
@@ -69,7 +71,7 @@ async def working(
             if not cluster.is_embedded:
                 await take_over(client, config.queues)
             worker = Worker(client, runner, config)
-            running = asyncio.create_task(_run(client, worker, cluster))
+            running = asyncio.create_task(_run(client, worker, cluster, auto_slots))
             try:
                 await unless_failed(worker._ready(), running)
                 await _subscribed(client, registry, config)
@@ -84,9 +86,9 @@ async def working(
                 await unless_failed(running, release_between_effects(runner.attempts, drain_ms))
 
 
-async def _run(client: Client, worker: Worker, cluster: Cluster) -> None:
+async def _run(client: Client, worker: Worker, cluster: Cluster, auto_slots: bool) -> None:
     identity.helper_target.set(cluster.target)
-    with PauseGuard(client, worker), LoadMonitor(client, worker):
+    with PauseGuard(client, worker), LoadMonitor(client, worker, auto_slots=auto_slots):
         await (
             worker.run() if cluster.lost is None else unless_failed(worker.run(), cluster.lost())
         )

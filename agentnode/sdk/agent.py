@@ -87,7 +87,8 @@ class Agent:
         a failed run, and returns the result of a completed one for 14 days.
 
         Raises TaskFailedError or WorkflowFailedError if the run fails, FailedPreconditionError if
-        it is parked, and ValueError if `id` belongs to a different call.
+        it is parked or an interrupted call without an `id` completed over ten minutes ago, and
+        ValueError if `id` belongs to a different call.
         """
         try:
             result: R = self._host.run(function, args, kwargs, id)
@@ -100,7 +101,7 @@ class Agent:
     def serve(
         self,
         *,
-        slots: int | None = None,
+        slots: int | Literal["auto"] | None = None,
         queues: Sequence[str] = (),
         labels: Mapping[str, str] | None = None,
         resources: Mapping[str, int] | None = None,

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, approve, gather
-from coord.client import FailedPreconditionError, TaskFailedError, WorkflowFailedError
+from coord.client import CoordError, FailedPreconditionError, TaskFailedError, WorkflowFailedError
 from coord.testing import LocalCluster
 
 
@@ -315,3 +315,40 @@ async def test_run_and_submit_find_each_others_runs_without_an_error(cluster, ki
         await submit("a", "other")
     with pytest.raises(ValueError, match="use a new id"):
         await run(agent, function, "other", id="b")
+
+
+@pytest.mark.parametrize("kind", ["task", "workflow"])
+@pytest.mark.parametrize("days", [0, 1, 40])
+async def test_an_interrupted_call_that_another_worker_completed(cluster, capsys, kind, days):
+    agent, sent, started = Agent(), [], asyncio.Event()
+
+    @agent.task()
+    async def report(ctx: Context) -> int:
+        if not started.is_set():
+            started.set()
+            await asyncio.Event().wait()
+        await ctx.once("send", lambda: sent.append("mail"))
+        return len(sent)
+
+    @agent.workflow()
+    def flow():
+        return report.node()
+
+    function = report if kind == "task" else flow
+    async with agent.connect(), agent.serve(slots="auto", drain_timeout_ms=0):
+        running = run(agent, function)
+        await started.wait()
+    with pytest.raises((RuntimeError, CoordError)):
+        await running
+    async with cluster.work(agent):
+        await cluster.advance(minutes=1)
+    await cluster.advance(days=days)
+    if days == 0:
+        assert await run(agent, function) == 1
+        assert "ago: returning its result" in capsys.readouterr().err
+    elif days == 1:
+        with pytest.raises(FailedPreconditionError, match=r"ago. Pass id='run-") as caught:
+            await run(agent, function)
+        assert await run(agent, function, id=caught.value.metadata["id"]) == 1
+    assert await run(agent, function) == 2
+    assert ("has no record" in capsys.readouterr().err) == (days == 40)
