@@ -56,6 +56,12 @@ def test_the_chart_is_valid_and_has_the_version_of_the_package() -> None:
     assert f'appVersion: "{version}"' in (CHART / "Chart.yaml").read_text()
 
 
+@pytest.mark.parametrize("slots", ["10000", '"auto"'])
+def test_slots_are_a_number_or_automatic(slots: str) -> None:
+    found = render(*REQUIRED, *WORKER, "--set-json", f"worker.slots={slots}")
+    assert f'"--slots={json.loads(slots)}"' in json.dumps(only(found, "Deployment"))
+
+
 def test_a_cluster_can_form_and_only_nodes_count_towards_its_budget() -> None:
     found = render(*REQUIRED, *WORKER)
     nodes, service = only(found, "StatefulSet")["spec"], only(found, "Service")

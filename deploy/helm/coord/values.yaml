@@ -83,6 +83,7 @@ worker:
   module: agent.py
   # null leaves the number to an autoscaler.
   replicas: 2
+  # Concurrent tasks per pod, or auto to follow its load.
   slots: 8
   # How long running tasks may take to finish when a pod stops.
   drainSeconds: 30

@@ -34,7 +34,7 @@ spec:
             - agentnode
             - run
             - {{ $worker.module | quote }}
-            - --slots={{ int $worker.slots }}
+            - --slots={{ $worker.slots }}
             - --drain-timeout-ms={{ mul $worker.drainSeconds 1000 }}
             - --log-format=json
             - --metrics-listen={{ include "coord.anyHost" . }}:7800
