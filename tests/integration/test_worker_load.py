@@ -108,13 +108,13 @@ def test_the_limits_of_a_container_count(tmp_path: Path, version: int) -> None:
             "pod/cpu.stat": f"usage_usec {seconds * 300_000}",
             "pod/memory.max": 1_000 * MIB,
             "pod/memory.current": 600 * MIB,
-            "pod/memory.stat": f"anon 1\ninactive_file {200 * MIB}",
+            "pod/memory.stat": f"anon 1\ninactive_file {50 * MIB}\nactive_file {150 * MIB}",
             "cpu/cpu.cfs_quota_us": 50_000,
             "cpu/cpu.cfs_period_us": 100_000,
             "cpuacct/cpuacct.usage": seconds * 300_000_000,
             "memory/memory.limit_in_bytes": 1_000 * MIB,
             "memory/memory.usage_in_bytes": 600 * MIB,
-            "memory/memory.stat": f"total_inactive_file {200 * MIB}",
+            "memory/memory.stat": f"total_inactive_file {50 * MIB}\ntotal_active_file {150 * MIB}",
         }
         for name, text in (files | {f"sys/fs/cgroup/{k}": v for k, v in groups.items()}).items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -215,6 +215,15 @@ async def test_idle_time_counts_from_the_end_of_the_last_task() -> None:
             await asyncio.sleep(nap_s + 9)
             assert not idle.done()
         await asyncio.sleep(2)
+        assert idle.done()
+
+
+@on_virtual_time
+async def test_a_worker_that_never_gets_a_task_exits_despite_a_delayed_one() -> None:
+    async with local_node() as node, working(node.address) as (client, worker, _):
+        await client.tasks.submit("q", b"0", type="nap", delay_ms=60_000)
+        idle = asyncio.create_task(stop_when_idle(worker, 10_000))
+        await asyncio.sleep(11)
         assert idle.done()
 
 

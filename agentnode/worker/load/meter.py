@@ -9,11 +9,13 @@ from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
 _MEMORY_RESERVE: Final = 0.1  # of each limit; all workers under it see the same free memory
-_MEMORY_FILES: Final = (  # of cgroup versions 2 and 1: limit, use, and the reclaimable cache
-    ("memory.max", "memory.current", "inactive_file"),
-    ("memory.high", "memory.current", "inactive_file"),
-    ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"),
+_MEMORY_FILES: Final = (  # of cgroup versions 2 and 1: limit, use, and the prefix in memory.stat
+    ("memory.max", "memory.current", ""),
+    ("memory.high", "memory.current", ""),
+    ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_"),
 )
+# A file that was read twice stays "active" until memory runs short, but is just as reclaimable.
+_PAGE_CACHE: Final = ("inactive_file", "active_file")
 
 
 class Usage(NamedTuple):
@@ -101,9 +103,11 @@ class Meter:
             yield round(_field(machine, "MemAvailable:") - total_kb * _MEMORY_RESERVE) * 1024
         for top, group in self._memory_groups:
             folder = top / group
-            for limit_file, use_file, cache in _MEMORY_FILES:
+            for limit_file, use_file, prefix in _MEMORY_FILES:
                 if limit := _value(folder / limit_file):
-                    used = _value(folder / use_file) - _field(_read(folder / "memory.stat"), cache)
+                    stat = _read(folder / "memory.stat")
+                    cache = sum(_field(stat, prefix + name) for name in _PAGE_CACHE)
+                    used = _value(folder / use_file) - cache
                     yield round(limit * (1 - _MEMORY_RESERVE)) - used
 
     def _groups(self, controller: str) -> Iterator[tuple[Path, PurePosixPath]]:
