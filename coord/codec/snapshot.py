@@ -19,10 +19,10 @@ import struct
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
 from typing import Any, Final, Protocol
-from zlib import crc32
 
 import msgpack
 
+from coord.checksum import crc32
 from coord.codec.errors import SnapshotDamagedError
 from coord.codec.pieces import PieceUnpacker, pack_pieces
 from coord.codec.values import OnRef, ref_packer, ref_unpacker

@@ -5,11 +5,11 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from typing import Any, Final
-from zlib import crc32
 
 import msgpack
 import zstandard
 
+from coord.checksum import crc32
 from coord.codec.errors import ValueDamagedError
 from coord.core.base.values import KEY_BYTES, PLAIN, ZSTD, Ref
 

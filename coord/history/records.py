@@ -11,10 +11,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
-from zlib import crc32
 
 import msgpack
 
+from coord.checksum import crc32
 from coord.codec.values import ref_unpacker
 from coord.core.base.request import Labels
 from coord.core.base.values import KEY_BYTES, Value

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Protocol
-from zlib import crc32
+
+from coord.checksum import crc32
 
 
 class ValueStore(Protocol):

@@ -30,8 +30,8 @@ from __future__ import annotations
 
 import struct
 from enum import IntEnum
-from zlib import crc32
 
+from coord.checksum import crc32
 from coord.records import dataclass
 
 FORMAT_VERSION = 1

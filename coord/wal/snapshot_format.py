@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import struct
 from typing import Any
-from zlib import crc32
 
+from coord.checksum import crc32
 from coord.records import dataclass
 from coord.wal.sealed import SealError, seal, sealed_size, unseal
 

@@ -15,6 +15,7 @@ PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
 # Any room may import these.
 SHARED = (
+    "coord.checksum",
     "coord.durations",
     "coord.escapes",
     "coord.pb",
@@ -30,6 +31,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.audit_chain": (),
     "coord.tracing": (),
     "coord.core": ("coord.audit_chain",),
+    "coord.checksum": (),
     "coord.cron": (),
     "coord.histogram": (),
     "coord.pb": (),

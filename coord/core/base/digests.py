@@ -19,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import MISSING, fields
 from typing import Any, Final
-from zlib import crc32
 
+from coord.checksum import crc32
 from coord.core.base.values import Compressed, Ref, Value, crc_of, size_of
 
 DERIVED_LEVEL: Final = 8

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final, TypeAlias
-from zlib import crc32
 
+from coord.checksum import crc32
 from coord.core.base.invariants import InvariantViolation, invariant
 from coord.records import NamedTuple
 

@@ -13,9 +13,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from typing import Any, NoReturn, TypeVar
-from zlib import crc32
 
 import msgpack
+
+from coord.checksum import crc32
 
 _HEADER = struct.Struct(">II")
 FRAME_HEADER_BYTES = _HEADER.size
