@@ -82,8 +82,7 @@ class Inventory:
 
     def add_stored(self, keys: Iterable[bytes]) -> None:
         """Record keys that are in the store, without knowing that anything refers to them."""
-        for key in keys:
-            self._marks.put(key, 0, replace=False)
+        self._marks.add_unmarked(keys)
 
     def supplied(self, key: bytes) -> bool:
         """Record that the value of a key is at hand. Return whether it was missing."""

@@ -7,7 +7,7 @@ that users cannot crowd one of them."""
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 _KEY_BYTES: Final = 32
@@ -69,6 +69,19 @@ class Marks:
                 return True
         first[key] = number
         return True
+
+    def add_unmarked(self, keys: Iterable[bytes]) -> None:
+        """Add the unknown keys with the number 0. At start-up, the mapping is empty and the store
+        lists its keys in ascending order, so none has to be searched for."""
+        was_empty, highest, zero = not self, b"", bytes(_RECORD.size - _KEY_BYTES)
+        for key in keys:
+            if key > highest:
+                highest = key
+                if was_empty and self._packed and len(key) == _KEY_BYTES:
+                    self._buckets[hash(key) % self._bucket_count] += key + zero
+                    self._packed += 1
+                    continue
+            self.put(key, 0, replace=False)
 
     def remove(self, key: bytes) -> None:
         """Remove a key. Raises KeyError if it is unknown."""

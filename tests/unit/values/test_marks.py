@@ -24,6 +24,15 @@ def test_it_behaves_like_a_dict() -> None:
         assert (len(marks), sorted(marks)) == (len(model), sorted(model))
 
 
+def test_stored_keys_are_added_once_in_any_order() -> None:
+    marks, keys = Marks(dict_keys=2, buckets=2), [bytes([one]) * 32 for one in b"abcdeecgfg"]
+    marks.add_unmarked([*keys, b"short"])
+    marks.put(keys[-1], 7)
+    marks.add_unmarked(keys)
+    assert sorted(marks) == sorted({*keys, b"short"})
+    assert (len(marks), marks.get(keys[4]), marks.get(keys[-1])) == (8, 0, 7)
+
+
 def test_a_sweep_finds_exactly_the_garbage_in_all_buckets(monkeypatch) -> None:
     monkeypatch.setattr(inventory, "Marks", lambda: Marks(dict_keys=5, buckets=16))
     known, keys = inventory.Inventory(), [Random(seed).randbytes(32) for seed in range(200)]
