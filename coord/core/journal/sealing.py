@@ -18,7 +18,7 @@ from coord.core.domain import CommandSpec
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, JournalTables, count_reference
 from coord.core.state import State
-from coord.core.tasks.records import Task, share_fields
+from coord.core.tasks.records import Task, share_fields, share_sizes
 from coord.records import dataclass
 
 SEALING_LEVEL: Final = 9
@@ -81,6 +81,7 @@ def _seal(ctx: Context, tables: JournalTables, task: Task, length: int) -> None:
             count_reference(task, entry.outcome, 1)
     storage.add_sealed(task.serial, entries, task.journal_size)
     share_fields(task)
+    share_sizes(task)
 
 
 SEAL: Final = CommandSpec(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -26,7 +27,7 @@ from coord.core.journal.packing import (
 )
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, share_sizes
 from coord.core.tasks.tables import TaskTables
 from coord.records import NamedTuple, dataclass
 
@@ -191,16 +192,23 @@ def _decode_entry(row: GivenRow) -> tuple[EntryId, Entry]:
     return (row[0], row[1]), entry
 
 
+def _decode_sealed(tasks: TaskTables, row: GivenRow) -> tuple[int, Packed]:
+    serial, packed = decode_packed(row)
+    task = tasks.tasks.get(serial)  # its serial is equal, and already in memory
+    return serial if task is None else task.serial, packed
+
+
 class Storage:
     """Each journal is either `rows` with one of the `indexes`, or one `sealed` row. Other modules
     use `Entries` and `Indexes`, which hide the difference."""
 
     __slots__ = ("_decoded", "_limits", "indexes", "rows", "saved_bytes", "sealed")
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, tasks: TaskTables, limits: Limits) -> None:
+        decode = partial(_decode_sealed, tasks)
         self.rows: Table[EntryId, Entry] = Table("journal", _encode_entry, _decode_entry, place=300)
         self.sealed: Table[int, Packed] = Table(
-            "sealed_journals", encode_packed, decode_packed, place=301, value_columns=()
+            "sealed_journals", encode_packed, decode, place=301, value_columns=()
         )
         # ---- derived
         self.indexes: ShardedDict[int, Journal] = ShardedDict()  # by the serials of tasks
@@ -334,7 +342,7 @@ class JournalTables:
 
     def __init__(self, tasks: TaskTables, limits: Limits) -> None:
         self.tasks = tasks
-        self.storage = Storage(limits)
+        self.storage = Storage(tasks, limits)
         self.entries = Entries(self.storage)
         self.journals = Indexes(self.storage)
         self.undecided: SortedKeys[EntryId] = SortedKeys()  # requests for approval; derived
@@ -565,6 +573,7 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
             tasks.left_journals_size += size
         else:
             grow_journal(tasks, task, size)
+            share_sizes(task)
 
 
 def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: Packed) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Any, Final
 
 from coord.core.base.names import Name, name_in_row, name_row
@@ -25,6 +25,7 @@ RETENTION_TIMER: Final = 5  # ident: (queue name, retention_ms); among `TaskTabl
 VALUE_COLUMNS: Final[tuple[int, ...]] = (2, 19, 21)  # of a row: payload, checkpoint and result
 
 _SERIAL_MASK: Final = (1 << 64) - 1
+_SHARED_SIZES: Final = 65_536  # bounds their cache
 _LEVEL_1_OPTIONS: Final = 11  # how many fields of `StoredOptions` there are up to level 2
 _LEVEL_3_OPTIONS: Final = 14  # and up to level 7
 _DEFAULT_OPTIONS: Final[Row] = tuple(StoredOptions())
@@ -390,6 +391,18 @@ def share_fields(task: Task) -> None:
     if (wait := task.wait) is not None:
         key, names = _shared(wait.key), _shared(wait.names)
         task.wait = _shared(Wait(key, names, wait.ends_at_ms, wait.keeps))
+
+
+def share_sizes(task: Task) -> None:
+    """Do the same for the sizes of a task."""
+    if task.size < _SHARED_SIZES:  # the others are parts of it
+        task.size, task.journal_size = _shared_size(task.size), _shared_size(task.journal_size)
+        task.journal_ref_bytes = _shared_size(task.journal_ref_bytes)
+
+
+@cache
+def _shared_size(size: int) -> int:
+    return size
 
 
 @lru_cache(4_096, typed=True)
