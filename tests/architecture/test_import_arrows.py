@@ -278,6 +278,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "bench.bounds": ("coord.core", "coord.codec"),
     "bench.profiling.bytes_per_object": ("coord.core", "coord.values"),
     "bench.profiling.task_stages": ("coord.client", "coord.core", "coord.codec"),
+    "bench.scenarios.concurrency.waiting_copies": (
+        "coord.codec",
+        "coord.core",
+        "coord.recovery",
+        "coord.values",
+        "coord.wal",
+    ),
     "bench.state": (
         "coord.channels",
         "coord.localcluster",

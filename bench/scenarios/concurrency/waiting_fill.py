@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from agentnode.replay.calls import step_of
-from bench.apps.agent_work import QUEUE, STEPS, reply, think
+from bench.apps.agent_work import QUEUE, STEPS, reply
 from bench.errors import BenchError
 from coord.client import ClaimedTask, Client, JournalEntry, JournalState, JournalWrite, TaskSpec
 
@@ -21,7 +21,18 @@ _UNSEALED_BYTES = 4_000_000  # of outcomes; then the fill waits for the leader
 
 def run_spec(run: str, sizes: Sequence[int]) -> TaskSpec:
     """Return a task for the handler `waiting_run`."""
-    return TaskSpec(QUEUE, json.dumps({"run": run, "sizes": sizes}).encode(), type="waiting_run")
+    return TaskSpec(QUEUE, run_payload(run, sizes), type="waiting_run")
+
+
+def run_payload(run: str, sizes: Sequence[int]) -> bytes:
+    return json.dumps({"run": run, "sizes": sizes}).encode()
+
+
+def recorded_step(run: str, step: int, sizes: Sequence[int], hint: str) -> tuple[str, bytes]:
+    """Return the key and the outcome that the handler would record. Every wake verifies the key."""
+    size = sizes[step % len(sizes)]
+    digest = hashlib.sha256(f'[["{run}",{step},{size},0.0]]'.encode()).hexdigest()[:16]
+    return f"think:{digest}\x1f{hint}", f'"{reply(run, step, size)}"'.encode()
 
 
 @dataclass
@@ -32,7 +43,7 @@ class Filler:
     model: list[JournalEntry]
     sizes: Sequence[int]
     awaits_sealing: bool
-    _outcome_bytes: int = 0
+    _expected_bytes: int = 0  # on disk, once all journals are sealed
 
     async def fill(self, numbers: range) -> list[str]:
         """Add suspended runs, and return the IDs of two from each batch."""
@@ -42,10 +53,12 @@ class Filler:
             for first in starts:
                 tasks = await self._add(client, range(first, min(first + _BATCH, numbers.stop)))
                 sample.extend([one.task_id for one in tasks[:2]])
-                await self._await_sealing(client)
+                await self._await_sealing(client, _UNSEALED_BYTES)
 
         async with Client(self.endpoints, timeout_ms=TIMEOUT_MS, session_ttl_ms=TIMEOUT_MS) as one:
+            self._expected_bytes = await _disk_bytes(one)
             await asyncio.gather(*[lane(one) for _ in range(_LANES)])
+            await self._await_sealing(one, sum([len(entry.outcome) for entry in self.model]))
         return sample
 
     async def _add(self, client: Client, numbers: range) -> list[ClaimedTask]:
@@ -65,17 +78,20 @@ class Filler:
             if error is not None:
                 raise BenchError(f"cannot record a step of {task.task_id}: {error}")
         await client.tasks.suspend(task, f"{wait.key}\x1f{wait.hint}", [SIGNAL])
-        self._outcome_bytes += sum([len(one.outcome) for one in steps])
+        self._expected_bytes += sum([len(one.outcome) for one in steps])
 
     def _step(self, run: str, number: int) -> JournalWrite:
-        size = self.sizes[number % len(self.sizes)]
-        key = f"{step_of(think, (run, number, size, 0.0)).identity}\x1f{self.model[number].hint}"
-        return JournalWrite(JournalState.STEP, key, f'"{reply(run, number, size)}"'.encode())
+        key, outcome = recorded_step(run, number, self.sizes, self.model[number].hint)
+        return JournalWrite(JournalState.STEP, key, outcome)
 
-    async def _await_sealing(self, client: Client) -> None:
+    async def _await_sealing(self, client: Client, margin: int) -> None:
+        """The margin must cover the model run, which can be purged at any time."""
         async with asyncio.timeout(TIMEOUT_MS / 1_000):
             while self.awaits_sealing:
-                used = {one.resource: one.bytes for one in (await client.cluster.quota()).usage}
-                if self._outcome_bytes - used["disk"] < _UNSEALED_BYTES:
+                if await _disk_bytes(client) + margin >= self._expected_bytes:
                     return
                 await asyncio.sleep(0.05)
+
+
+async def _disk_bytes(client: Client) -> int:
+    return next(one.bytes for one in (await client.cluster.quota()).usage if one.resource == "disk")
