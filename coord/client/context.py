@@ -12,6 +12,7 @@ from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.forks import check_same_process
 from coord.client.transport.long_polls import LongPolls
 from coord.client.transport.retry import Caller, Deadline
+from coord.client.transport.shared_waits import SharedWaits
 from coord.client.transport.stale import Stale
 from coord.pb import common_pb2
 from coord.records import dataclass
@@ -30,9 +31,11 @@ class ClientContext:
     closed: bool = False
     made_after_forks: int = 0
     polls: LongPolls = field(init=False)
+    waits: SharedWaits = field(init=False)
 
     def __post_init__(self) -> None:
         self.polls = LongPolls(self.caller)
+        self.waits = SharedWaits(self.polls)
 
     def deadline(self, timeout_ms: Duration | None, *, wait_ms: int = 0) -> Deadline:
         """Return the deadline of a call that starts now. Raises ClientClosedError when the call

@@ -58,10 +58,11 @@ async def await_results(client, **options):
 async def test_results_arrive_after_few_polls(client, gate):
     ids, results = await await_results(client)
     await asyncio.sleep(95)
+    polls = gate.waits
     for task_id in ids:
         await client.tasks.cancel(task_id)
     assert await results == [[task_id] for task_id in ids]
-    assert RESULTS < gate.waits <= 3 * RESULTS
+    assert 0 < polls <= RESULTS
 
 
 @on_virtual_time

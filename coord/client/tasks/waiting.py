@@ -18,15 +18,13 @@ from coord.client.transport.errors import (
     NotFoundError,
 )
 from coord.client.transport.retry import Deadline, end_of_wait
+from coord.client.transport.shared_waits import WAIT_TASK
 from coord.client.types import Task
 from coord.pb import task_pb2 as pb
 
 WAIT_TASKS = ClientMethod(
     "/coord.v1.Tasks/Wait", pb.WaitTasksRequest, pb.WaitTasksResponse, alone=True
 )
-# One task is not large, so callers that wait for one each share a stream: they hear of ends that
-# come together in one message, and go on together.
-WAIT_TASK = ClientMethod("/coord.v1.Tasks/Wait", pb.WaitTasksRequest, pb.WaitTasksResponse)
 
 _Method = ClientMethod[pb.WaitTasksRequest, pb.WaitTasksResponse]
 WAIT_CHUNK = 500  # task ids per call
@@ -50,10 +48,25 @@ class Waiting:
     async def run(self, task_ids: Sequence[str]) -> list[Task]:
         """Return the tasks when they have ended, or as they are when the time is over. Raises
         NotFoundError."""
+        if len(task_ids) == 1:
+            with self._core.waits:
+                return await self._shared(task_ids[0]) or await self._chunk(task_ids)
         found: list[Task] = []
         for start in range(0, len(task_ids), WAIT_CHUNK):
             found += await self._chunk(task_ids[start : start + WAIT_CHUNK])
         return found
+
+    async def _shared(self, task_id: str) -> list[Task]:
+        """Return the task if a shared poll finds it finished."""
+        core, wait_s = self._core, self._deadline.remaining_s
+        if wait_s * 1_000 <= clock.poll_ms() + core.timeout_ms:
+            return []  # a shared poll would not notice an outage before the deadline
+        try:
+            found = await core.waits.finished(task_id, self._omit_payload, wait_s, core.timeout_ms)
+        except CoordError:
+            return []  # this wait outlasts an outage until its own deadline
+        self._answered = self._is_over
+        return [] if found is None else [task_from(found)]
 
     async def _chunk(self, task_ids: Sequence[str]) -> list[Task]:
         while True:
@@ -126,7 +139,9 @@ class Ends:
         """Yield each task when it has ended. Raises NotFoundError, and DeadlineError."""
         left = {*task_ids}
         if len(left) == 1:  # the usual case, which needs no asyncio task
-            for task in await self._next(left):
+            with self._core.waits:
+                ended = await self._next(left)
+            for task in ended:
                 yield task
             return
         chunks = [{*task_ids[at : at + WAIT_CHUNK]} for at in range(0, len(task_ids), WAIT_CHUNK)]
@@ -156,6 +171,12 @@ class Ends:
         timeout_ms = core.timeout_or_default(self._timeout_ms)
         while True:
             core.check_usable()
+            if len(task_ids) == 1:
+                wait_s = None if self._deadline is None else self._deadline.remaining_s
+                (task_id,) = task_ids
+                found = await core.waits.finished(task_id, self._omit_payload, wait_s, timeout_ms)
+                if found is not None:
+                    return [task_from(found)]
             request = pb.WaitTasksRequest(
                 task_ids=task_ids,
                 omit_payload=self._omit_payload,
