@@ -43,7 +43,7 @@ def main() -> None:
             host="127.0.0.1",
             protocol="tcp",
             dashboard_address="127.0.0.1:0",
-            worker_dashboard_address="127.0.0.1:0",
+            scheduler_kwargs={"dashboard": False},
         ) as cluster,
         cluster.get_client() as dask_client,
         deploy(dask_client, __file__, slots=TASKS // 2, log_level="warning") as deployment,

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
+import threading
 import time
 import warnings
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Final, Literal
+from typing import Any, Final, Literal
 from weakref import WeakKeyDictionary
 
 from distributed import Client as DaskClient
@@ -28,6 +29,7 @@ _DEPLOYMENT_LABEL: Final = "dask/deployment"
 _PRIVATE_ADDRESSES: Final = ("tls:", "wss:", "gateway:", "inproc:", "tcp://127.", "tcp://[::1]")
 _POLL_S: Final = 0.25
 _SCALING_PERIOD_MS: Final = 1_000
+_ACTIVITY_PERIOD_S: Final = 5.0
 
 _deployments: WeakKeyDictionary[DaskClient, dict[str, Deployment]] = WeakKeyDictionary()
 
@@ -124,6 +126,7 @@ class Deployment:
         self._subscribes = subscribes
         self._id = secrets.token_hex(8)
         self._has_had_worker = False
+        self._closed = threading.Event()
         self._all = _deployments.setdefault(dask, {})
 
     def workers(self) -> list[WorkerInfo]:
@@ -157,6 +160,7 @@ class Deployment:
 
     def close(self) -> None:
         """Drain and stop the workers. The Dask cluster keeps running."""
+        self._closed.set()
         try:
             if self._all.get(self._name) is self:
                 del self._all[self._name]
@@ -196,6 +200,18 @@ class Deployment:
                         " its log, and that it can reach the endpoints"
                     )
             time.sleep(_POLL_S)
+        threading.Thread(target=self._report_activity, name="coord-dask", daemon=True).start()
+
+    def _report_activity(self) -> None:
+        """A scheduler with an idle timeout sees only Dask's tasks, and would close during ours."""
+
+        def reset(dask_scheduler: Any) -> None:  # nested, so the scheduler need not import coord
+            dask_scheduler.idle_since = None
+
+        while not self._closed.wait(_ACTIVITY_PERIOD_S) and self._dask.status != "closed":
+            with contextlib.suppress(Exception):  # either cluster may be unreachable or closing
+                if any(one.busy for one in self.workers()):
+                    self._dask.run_on_scheduler(reset)
 
     def _demands(self) -> list[Demand]:
         return [one._demand() for one in list(self._all.values())]

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import math
+import time
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from distributed import Adaptive, Client
 
 from agentnode.worker.load.tuner import MAX_AUTO_SLOTS
 from coord.client import WorkerInfo
 from coord.integrations.dask.plugin import WORKER_LABEL, retire
+
+_LOST_JOB_S: Final = 60.0  # long enough for a job to restart all of its workers
 
 
 class Demand(NamedTuple):
@@ -26,6 +29,18 @@ class Demand(NamedTuple):
         """Return the Dask workers that it needs. While their size is unknown, one is enough."""
         if self.wanted_slots <= 0:
             return 0
+        return max(self._for_slots(), self._for_resources())
+
+    def _for_resources(self) -> int:
+        """A worker without free resources cannot use its free slots. The backlog may need other
+        resources, so the number of such workers at most doubles."""
+        busy = [one.busy for one in self.workers if _lacks_resources(one)]
+        if not busy:
+            return 0
+        backlog = max(0, self.wanted_slots - sum(one.busy for one in self.workers))
+        return len(busy) + math.ceil(len(busy) * min(1, backlog / sum(busy)))
+
+    def _for_slots(self) -> int:
         if isinstance(self.slots, int):
             return math.ceil(self.wanted_slots / self.slots)
         sizes = [one.slots for one in self.workers if self.slots is None or _is_full(one)]
@@ -37,6 +52,13 @@ class Demand(NamedTuple):
             return 1
         wanted = math.ceil(self.wanted_slots * len(sizes) / sum(sizes))
         return min(wanted, 2 * len(sizes)) if self.slots == "auto" else wanted
+
+
+def _lacks_resources(worker: WorkerInfo) -> bool:
+    """Return whether another task like its present ones would not fit."""
+    return worker.busy > 0 and any(
+        one.total - one.used < one.used / worker.busy for one in worker.resources.values()
+    )
 
 
 def _is_full(worker: WorkerInfo) -> bool:
@@ -57,12 +79,14 @@ class SlotAdaptive(Adaptive):
         # Names of Dask workers. A drain cannot be undone, so a predecessor's are taken over.
         before = getattr(cluster, "_adaptive", None)
         self._draining: set[Hashable] = getattr(before, "_draining", set())
+        self._last_seen_s: dict[Hashable, float] = getattr(before, "_last_seen_s", {})
         super().__init__(cluster, **options)
 
     async def safe_target(self) -> int:
         """Return the number of workers, including those that drain. If coord is unreachable, this
         raises an error, and Dask leaves the cluster as it is."""
         await self._remove_drained()
+        await self._remove_lost_jobs()
         demands = await asyncio.to_thread(self._demands)
         addresses = self._addresses()
         draining = {addresses.get(name) for name in self._draining}
@@ -118,8 +142,24 @@ class SlotAdaptive(Adaptive):
         )
         done = {name for name in self._draining if name not in present or ended.get(present[name])}
         names = [name for job in self._jobs() if job <= done for name in job]
+        await self._remove(names)
+
+    async def _remove_lost_jobs(self) -> None:
+        """Dask replaces a single lost worker, but keeps counting a job with several workers after
+        it has ended, as at its time limit."""
+        now_s, plan = time.monotonic(), self.plan
+        seen = self._last_seen_s | dict.fromkeys(self.observed, now_s)
+        self._last_seen_s = {name: at_s for name, at_s in seen.items() if name in plan}
+        for job in self._jobs():
+            last_s = max((seen[name] for name in job if name in seen), default=now_s)
+            if len(job) > 1 and now_s - last_s > _LOST_JOB_S:
+                await self._remove(list(job))
+
+    async def _remove(self, names: list[Hashable]) -> None:
         await super().scale_down(names)
         self._draining.difference_update(names)
+        for name in names:  # Dask may give it to the next job
+            self._last_seen_s.pop(name, None)
 
     def _addresses(self) -> dict[Hashable, str]:
         return {one["name"]: at for at, one in self.cluster.scheduler_info["workers"].items()}

@@ -10,6 +10,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -26,7 +27,7 @@ needs_extra("dask")
 import dask.config
 import distributed
 
-from coord.client import Client, WorkerInfo, WorkerLoad
+from coord.client import Client, ResourceInfo, WorkerInfo, WorkerLoad
 from coord.integrations.dask import DeployError, deploy
 from coord.integrations.dask.bundle import pack
 from coord.integrations.dask.scaling import Demand, SlotAdaptive
@@ -98,7 +99,7 @@ async def on_dask(folder: Path, client: Client, **options: Any) -> AsyncIterator
         host="127.0.0.1",
         protocol="tcp",
         dashboard_address="127.0.0.1:0",
-        worker_dashboard_address="127.0.0.1:0",
+        scheduler_kwargs={"dashboard": False},
         threads_per_worker=2,
         local_directory=str(folder / "dask"),
         **options,
@@ -148,6 +149,26 @@ async def test_a_task_survives_a_killed_process(tmp_path: Path, victim: int) -> 
         await eventually(lambda: len(site.starts(1)) == 2, 120)
         await site.finish(1)
         assert len(await client.workers.list()) == 1
+
+
+@pytest.mark.long
+async def test_a_task_counts_as_activity_and_survives_a_restart(
+    tmp_path: Path, monkeypatch
+) -> None:
+    monkeypatch.setattr("coord.integrations.dask.deployment._ACTIVITY_PERIOD_S", 0.3)
+    async with (
+        local_node() as node,
+        Client(node.address) as client,
+        on_dask(tmp_path, client, n_workers=1) as site,
+    ):
+        scheduler = site.dask.cluster.scheduler
+        await site.deploy()
+        await site.start(1)
+        started_s = time.time()
+        await eventually(lambda: (scheduler.idle_since or 0) > started_s, 120)
+        await asyncio.to_thread(site.dask.restart)
+        await eventually(lambda: len(site.starts(1)) == 2, 120)
+        await site.finish(1)
 
 
 @pytest.mark.long
@@ -246,6 +267,7 @@ def test_only_the_named_files_are_shipped(tmp_path: Path) -> None:
 
 FULL = WorkerInfo(1, "", (), slots=10, busy=10, load=WorkerLoad(limited_by="cpu"))
 IDLE = WorkerInfo(2, "", (), slots=2)
+ON_GPU = WorkerInfo(3, "", (), slots=2, busy=1, resources={"gpu": ResourceInfo(1, 1)})
 
 
 @pytest.mark.parametrize(
@@ -259,6 +281,9 @@ IDLE = WorkerInfo(2, "", (), slots=2)
         (Demand(99, [FULL, FULL], "auto"), 4),
         (Demand(99, [FULL, IDLE], "auto"), 2),
         (Demand(10, [FULL, IDLE], "auto"), 1),
+        (Demand(9, [ON_GPU], "auto"), 2),
+        (Demand(9, [ON_GPU] * 2, 100), 4),
+        (Demand(3, [ON_GPU] * 3 + [IDLE], 100), 3),
     ],
 )
 def test_wanted_workers(demand: Demand, workers: int) -> None:
