@@ -13,6 +13,9 @@ from coord.node.node import CannotStartError, Hardware, Node
 
 EXIT_CANNOT_START = 1
 _LAST_CALLS_S = 1.0
+# The log's thread needs the GIL several times per commit, and gRPC's thread once per message. By
+# default, a busy event loop makes them wait 5 ms each time.
+_SWITCH_INTERVAL_S = 0.0005
 
 
 def run(
@@ -23,12 +26,16 @@ def run(
     """Serve until told to stop. Return the exit code: 0 stopped, 1 cannot start, 70 stopped
     itself."""
     allow_many_files()
+    previous_interval_s = sys.getswitchinterval()
+    sys.setswitchinterval(_SWITCH_INTERVAL_S)
     try:
         with asyncio.Runner(loop_factory=loop_factory or _loop_factory()) as runner:
             return runner.run(_run(config, machine))
     except CannotStartError as error:
         sys.stderr.write(f"coord: node {config.node_id} cannot start: {escape_text(str(error))}\n")
         return EXIT_CANNOT_START
+    finally:
+        sys.setswitchinterval(previous_interval_s)
 
 
 async def _run(config: ServerConfig, machine: Hardware | None) -> int:
