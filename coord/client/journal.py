@@ -35,6 +35,7 @@ WRITE = ClientMethod(
     pb.WriteJournalRequest,
     pb.WriteJournalResponse,
     compressible=("items", "outcome"),
+    renews=True,
 )
 READ = ClientMethod(_SERVICE + "Read", pb.ReadJournalRequest, pb.ReadJournalResponse, alone=True)
 _WRITTEN = JournalResult(None, None)

@@ -78,6 +78,7 @@ class Session:
         self.lost = asyncio.Event()
         self.alive_until_s = alive_at_s + ttl_ms / 1_000
         self.renewed_at_s = alive_at_s
+        self.heartbeats = 0  # in flight; they extend the session too
         self._watchers: set[LostEvent] = set()
         self._next_sequence = 1
         self._held: dict[int, bool] = {}  # sequence -> may be given up when the window is full
@@ -378,22 +379,32 @@ class SessionKeeper:
                 session.end()
                 raise
 
+    def logged(self, session: Session, sent_at_s: float) -> None:
+        """Count a logged request as a keep-alive, unless keep-alives have a load to report."""
+        if self.load is None and sent_at_s - session.renewed_at_s >= session.ttl_ms / 10_000:
+            session.alive(sent_at_s)
+
     def report_stuck(self, task_ids: Sequence[str]) -> None:
         """Send a sign of life now, and tell with it which tasks keep slots."""
         self._stuck = tuple(task_ids)
         self._report_due.set()
 
     async def _wait_to_report(self, session: Session, period_s: float) -> None:
-        """Wait for a period, or until there is news. Renewals by a work stream prolong the wait,
+        """Wait for a period, or until there is news. Renewals by other requests prolong the wait,
         unless the cluster has yet to hear which tasks are stuck."""
         while period_s > 0 and not self._report_due.is_set():
             renewed_at_s = session.renewed_at_s
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(period_s):
                     await self._report_due.wait()
-            if session.renewed_at_s == renewed_at_s or self._stuck != self._reported:
+            if self._stuck != self._reported:
                 break
-            period_s = session.renewed_at_s + session.ttl_ms / 3_000 - clock.now_s()
+            third_s = session.ttl_ms / 3_000
+            period_s = session.renewed_at_s + third_s - clock.now_s()
+            if session.heartbeats and self.load is None and -third_s < period_s < third_s / 5:
+                period_s = third_s / 5
+            elif session.renewed_at_s == renewed_at_s:
+                break
         self._report_due.clear()
 
     def _sign_of_life(self, session: Session) -> pb.KeepAliveRequest:
@@ -470,8 +481,11 @@ class Writer:
         over."""
         try:
             with await session.begin(deadline, patient=wait_ms > 0) as ticket:
-                request = ticket.request(method, build)
-                return await self._caller.call(method, request, deadline, wait_ms=wait_ms)
+                request, sent_at_s = ticket.request(method, build), clock.now_s()
+                reply = await self._caller.call(method, request, deadline, wait_ms=wait_ms)
+                if method.renews:
+                    self._keeper.logged(session, sent_at_s)
+                return reply
         except SessionExpiredError:
             self._keeper.lost(session)
             raise

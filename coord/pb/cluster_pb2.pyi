@@ -93,11 +93,17 @@ class StatusResponse(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatusRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("brief", "after_term", "wait_ms")
+    BRIEF_FIELD_NUMBER: _ClassVar[int]
+    AFTER_TERM_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    brief: bool
+    after_term: int
+    wait_ms: int
+    def __init__(self, brief: bool = ..., after_term: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms", "epoch", "member_addresses")
+    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms", "epoch", "member_addresses", "sessions")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -118,6 +124,7 @@ class NodeStatusResponse(_message.Message):
     RESTORED_STATE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    SESSIONS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member: MemberStatus
     leader: str
@@ -138,7 +145,8 @@ class NodeStatusResponse(_message.Message):
     restored_state_unix_ms: int
     epoch: str
     member_addresses: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ..., member_addresses: _Optional[_Iterable[str]] = ...) -> None: ...
+    sessions: int
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ..., member_addresses: _Optional[_Iterable[str]] = ..., sessions: _Optional[int] = ...) -> None: ...
 
 class ResumeClusterRequest(_message.Message):
     __slots__ = ("header",)

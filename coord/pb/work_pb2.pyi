@@ -64,7 +64,7 @@ class HeldLease(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class ServerMessage(_message.Message):
-    __slots__ = ("answers", "assignments", "lost", "unused", "stopped", "closing", "leader_address", "welcome", "term", "ending", "alive_clock_ms", "on_hold")
+    __slots__ = ("answers", "assignments", "lost", "unused", "stopped", "closing", "leader_address", "welcome", "term", "ending", "alive_clock_ms", "sessions", "on_hold")
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
@@ -76,6 +76,7 @@ class ServerMessage(_message.Message):
     TERM_FIELD_NUMBER: _ClassVar[int]
     ENDING_FIELD_NUMBER: _ClassVar[int]
     ALIVE_CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
+    SESSIONS_FIELD_NUMBER: _ClassVar[int]
     ON_HOLD_FIELD_NUMBER: _ClassVar[int]
     answers: _containers.RepeatedCompositeFieldContainer[WorkAnswer]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
@@ -88,8 +89,9 @@ class ServerMessage(_message.Message):
     term: int
     ending: _containers.RepeatedCompositeFieldContainer[LeaseEnding]
     alive_clock_ms: int
+    sessions: int
     on_hold: bool
-    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: bool = ..., closing: bool = ..., leader_address: _Optional[str] = ..., welcome: bool = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., on_hold: bool = ...) -> None: ...
+    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: bool = ..., closing: bool = ..., leader_address: _Optional[str] = ..., welcome: bool = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: bool = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
     __slots__ = ("sequence", "results", "failure")

@@ -19,7 +19,7 @@ import grpc
 import grpc.aio
 from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
-from coord.channels import INSECURE, PortCertificates, add_port
+from coord.channels import FIXED_WINDOW, INSECURE, PortCertificates, add_port
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import BatchCache
 from coord.codec.replies import ReplyEncoder
@@ -299,6 +299,7 @@ class RpcServer:
                 ("grpc.server_handshake_timeout_ms", _HANDSHAKE_TIMEOUT_MS),
                 ("grpc.max_allowed_incoming_connections", settings.max_connections),
                 ("grpc.max_concurrent_streams", 2 * MAX_OPEN_CALLS),  # refused with a reason before
+                *FIXED_WINDOW,
             ]
         )
         server.add_generic_rpc_handlers((self._dispatcher,))

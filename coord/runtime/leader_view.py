@@ -52,14 +52,18 @@ class LeaderView:
             timer.cancel()
             self._waiting.pop(waiting, None)
 
+    def wake_all(self) -> None:
+        """End every `wait_for_change`."""
+        waiting, self._waiting = self._waiting, {}
+        for one in waiting:
+            self._waking.add(one)
+
     def _update(self, status: ReplicaStatus) -> None:
         self.is_leader = status.role is Role.LEADER
         self.leader_id = status.leader_id
         self.term = status.term
         self.members = {member.node_id: member for member in status.members}
-        waiting, self._waiting = self._waiting, {}
-        for one in waiting:
-            self._waking.add(one)
+        self.wake_all()
         for callback in self._callbacks:
             callback(self)
 

@@ -109,3 +109,26 @@ async def test_a_worker_goes_on_when_leaders_move_and_leave(nodes: dict[str, Nod
         tasks = await client.tasks.wait([task.task_id for task in submitted])
     assert sorted(done) == sorted(task.task_id for task in submitted)
     assert {(task.attempt, task.lost_leases) for task in tasks} == {(1, 0)}
+
+
+@pytest.mark.slow
+async def test_an_idle_client_of_a_crowded_cluster_learns_of_a_new_leader(
+    nodes: dict[str, Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("coord.client.transport.discovery.CROWD", 0.5)
+    monkeypatch.setattr("coord.client.transport.elections._PAUSE_S", (0.05, 0.1))
+    endpoints = [node.config.listen for node in nodes.values()]
+    async with (
+        Client(endpoints, timeout_ms=15_000) as operator,
+        Client(endpoints, timeout_ms=15_000, use_session=False) as idle,
+    ):
+
+        def knows_the_leader() -> bool:
+            leading = [one for one in nodes.values() if one.server.leadership.is_leader]
+            return [one.config.listen for one in leading] == [idle._discovery.leader_address]
+
+        await operator.kv.put("k", "0")
+        await eventually(lambda: all(one.server.backend.state.sessions for one in nodes.values()))
+        await idle._discovery.look_around()
+        await operator.cluster.transfer_leader()
+        await eventually(knows_the_leader, timeout_s=20)

@@ -59,6 +59,10 @@ class Slots:
         """True if there are free slots that the node does not know of."""
         return self._free > 0
 
+    def awaits_tasks(self) -> bool:
+        """Return whether the node may send a task."""
+        return self._stated > 0
+
     def resize(self, total: int) -> bool:
         """Change the number of slots. Return whether a node may still fill removed ones."""
         change, self._total = total - self._total, total

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from types import TracebackType
 from typing import Any, Final
 
+from coord import clock
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
@@ -295,12 +296,17 @@ class Work(HeldTasks):
                 keys = {(item.task_id, item.fencing_token) for item in request.items}
                 await self._emitter.flush(keys, deadline.remaining_s / 2)
             leaving = self._slots.settle(keys)
+            sent_at_s = clock.now_s()
+            session.heartbeats += is_renewal
             try:
                 reply = await self._link.send(method, request, session, deadline)
             finally:
+                session.heartbeats -= is_renewal
                 self._slots.settled(leaving)
                 if leaving.late:
                     self._link.speak()
+            if is_renewal:
+                self._core.keeper.logged(session, sent_at_s)
             for key in keys:
                 self._forget(key)
             return reply

@@ -14,6 +14,8 @@ The node then says which sequences are unused, and answers the requests that it 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import random
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from itertools import islice
 from typing import Any, Final, cast
@@ -23,7 +25,7 @@ from coord.client.context import ClientContext
 from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, Ticket
 from coord.client.tasks.convert import ending_task, lost_task
-from coord.client.tasks.methods import CLAIM
+from coord.client.tasks.methods import CLAIM, HEARTBEAT
 from coord.client.tasks.slots import Key, Slots
 from coord.client.tasks.work_stream import PATH, WorkStream
 from coord.client.transport.channel import ClientMethod, Connection, Rep, Req
@@ -49,6 +51,7 @@ _FEW_SEQUENCES: Final = 1
 _RESTOCK_S: Final = 0.1
 # The time for which the link does not ask a node that stops again: it may still lead.
 _AWAY_S: Final = 2.0
+_SPREAD_S: Final = 2.0  # for each unit of `Discovery.crowding` above 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +110,7 @@ class WorkLink:
         self._left_until_s = 0.0
         self._stopping = False
         self._recovering = 0
+        self._needed = asyncio.Event()  # a stream, for free slots or output
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -132,11 +136,25 @@ class WorkLink:
                 return error
             self._listener.trouble(error)
             await asyncio.sleep(retry_pause_s(failures))
+            if not failures:
+                await self._let_renewals_pass()
+
+    async def _let_renewals_pass(self) -> None:
+        """Spread the reconnections of a crowded cluster over a few seconds. A worker without a free
+        slot renews its leases with calls meanwhile."""
+        spread_s = (self._discovery.crowding - 1) * _SPREAD_S
+        if spread_s and not (self._slots.has_unstated or self._recovering or self._stopping):
+            self._needed.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(random.uniform(spread_s / 3, spread_s)):
+                    await self._needed.wait()
 
     def speak(self) -> None:
         """Look whether there are slots to state."""
         if self._stream is not None:
             self._stream.write_soon()
+        else:
+            self._needed.set()
 
     def stop(self) -> None:
         """Ask the node to send no further tasks."""
@@ -173,6 +191,8 @@ class WorkLink:
                 failed = error
             finally:
                 self._discovery.liveness.end(connection, watch)
+        if method.path != HEARTBEAT.path:
+            self._needed.set()
         return await self._caller.call(method, request, deadline, after=failed)
 
     def session_lost(self, session_id: int) -> None:
@@ -269,11 +289,14 @@ class WorkLink:
             message.claim_sequences.append(ticket.sequence)
         return bool(message.free_slots or message.claim_sequences)
 
-    def _renew(self, message: work_pb2.WorkerMessage) -> None:
+    def _renew(self, message: work_pb2.WorkerMessage) -> bool:
+        if not self._slots.awaits_tasks():
+            return False
         assert self._session is not None
         message.keep_alive = self._session.is_worth_renewing()
         if message.keep_alive and (load := self._core.keeper.load) is not None:
             message.load.CopyFrom(load)
+        return True
 
     def _take(self, message: work_pb2.ServerMessage) -> None:
         stream, session, connection = self._stream, self._session, self._connection
@@ -316,6 +339,7 @@ class WorkLink:
     def _tell_of_leases(self, message: work_pb2.ServerMessage, session: Session) -> None:
         if message.alive_clock_ms:
             session.alive(message.alive_clock_ms / 1000)
+            self._discovery.count_sessions(message.sessions)
         for lost in message.lost:
             self._listener.lost(lost_task(lost))
         for ending in message.ending:
@@ -324,7 +348,8 @@ class WorkLink:
     async def _find_leader(self, stream: WorkStream, connection: Connection, address: str) -> None:
         """Move to the leader, if it can be reached from here."""
         self._discovery.learn(address)
-        await self._discovery.look_around()
+        if self._discovery.crowding == 1 or self._discovery.leader_address != address:
+            await self._discovery.look_around()
         if stream is self._stream and self._pick() is not connection:
             self.reopen()
 

@@ -39,7 +39,7 @@ class WorkStream:
     that is about to be written, and returns whether it has added anything. `take` is given what the
     node says, except for answers. `stopping` means that the node was asked to send no more tasks,
     `stopped` that it will send none. `renew` may add a renewal of the session to a message that
-    only breaks the silence."""
+    only breaks the silence, and returns whether the node needs that message."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class WorkStream:
         hello: pb.WorkerHello,
         fill: Callable[[pb.WorkerMessage], bool],
         take: Callable[[pb.ServerMessage], None],
-        renew: Callable[[pb.WorkerMessage], None],
+        renew: Callable[[pb.WorkerMessage], bool],
     ) -> None:
         self._renew = renew
         self.usable = True
@@ -128,15 +128,15 @@ class WorkStream:
             says = self._fill(message) or says
         elif not self._told_stop:
             self._told_stop = message.stop = says = True
+        if self._clock_due:
+            self._clock_due = False
+            says = self._renew(message) or says
         if self._hello is not None:
             message.hello.CopyFrom(self._hello)
             self._hello = None
-        elif not says and not self._clock_due:
+        elif not says:
             return None
         message.clock_ms = int(clock.now_s() * 1000)
-        if self._clock_due:
-            self._renew(message)
-        self._clock_due = False
         self._keep_silent()
         return message
 

@@ -17,7 +17,7 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from coord import clock
-from coord.channels import aio_channel
+from coord.channels import FIXED_WINDOW, aio_channel
 from coord.client.transport.access import Access
 from coord.client.transport.errors import (
     CoordError,
@@ -53,6 +53,7 @@ OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.keepalive_permit_without_calls", 0),
     ("grpc.max_send_message_length", -1),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
+    *FIXED_WINDOW,
 )
 
 
@@ -60,13 +61,15 @@ OPTIONS: tuple[tuple[str, int], ...] = (
 class ClientMethod(Generic[Req, Rep]):
     """A unary call: `path` is /package.Service/Method. A method that is `alone` does not share a
     stream, because its answers can be large, or it is about the connection itself. `compressible`
-    names the list (or "") and the field of the request that may be compressed."""
+    names the list (or "") and the field of the request that may be compressed. A response to a
+    method that `renews` proves that the request was logged, which extends its session."""
 
     path: str
     request: type[Req]
     response: type[Rep]
     alone: bool = False
     compressible: tuple[str, str] | None = None
+    renews: bool = False
 
 
 class Connection:
@@ -102,6 +105,16 @@ class Connection:
         """True after a handshake, which gRPC completes even if the node's event loop is busy."""
         channel = self._channel
         return channel is not None and channel.get_state() is grpc.ChannelConnectivity.READY
+
+    @property
+    def is_broken(self) -> bool:
+        """True if the call stream lost its connection, and no probe has succeeded since."""
+        return self._stream is not None and self._stream.is_broken
+
+    def stand_by(self) -> None:
+        """Open the call stream before it is needed, because a busy node is slow to accept one."""
+        if self._streams and not self._refused and self.is_connected:
+            self._open_stream()
 
     async def call(
         self,
@@ -190,12 +203,21 @@ class Connection:
         self.heard_at_s = clock.now_s()
         if not probe:
             self.served_at_s = self.heard_at_s
+        elif self.is_broken:
+            self._stream = None
 
     def failed(self) -> None:
         """Count an attempt without an answer. After a few of them the channel is replaced."""
         self.failures += 1
         if self.failures % (RENEW_AFTER_FAILURES * self.patience.factor) == 0:
             self.patience.raise_it()
+            self._retire()
+
+    def stop_reconnecting(self) -> None:
+        """Drop a channel that cannot connect, which gRPC would retry forever. The next call makes
+        a new one."""
+        failing = grpc.ChannelConnectivity.TRANSIENT_FAILURE
+        if self._channel is not None and self._channel.get_state() is failing:
             self._retire()
 
     async def close(self) -> None:

@@ -8,6 +8,10 @@ learned node that turns out to belong to another cluster.
 
 Each node has at most one probe in flight. The search does not wait long for it, but still uses a
 late response, so a slower node gets fewer probes.
+
+A *crowded* cluster has so many sessions that this search could overwhelm a new leader. There, the
+client keeps a call stream open to every node, and waits for a follower to announce the next leader
+(`coord.client.transport.elections`). It searches only if that fails.
 """
 
 from __future__ import annotations
@@ -23,16 +27,14 @@ from google.protobuf.message import Message
 from coord import clock
 from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
+from coord.client.transport.elections import ElectionWatch
 from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
-from coord.client.transport.liveness import NODE_STATUS, Liveness
-from coord.client.transport.patience import MAX_SLOWNESS
+from coord.client.transport.liveness import NODE_STATUS, STREAMED_STATUS, Liveness
+from coord.client.transport.patience import CROWD, MAX_CROWDING, MAX_SLOWNESS
 from coord.durations import backoff
 from coord.pb import cluster_pb2 as pb
 
 STATUS = ClientMethod("/coord.v1.Cluster/Status", pb.StatusRequest, pb.StatusResponse, alone=True)
-# gRPC's server accepts at most one new call per turn of its event loop, so a busy node responds far
-# sooner on an open stream.
-_STREAMED_STATUS = ClientMethod(NODE_STATUS.path, NODE_STATUS.request, NODE_STATUS.response)
 
 PROBE_WAIT_S = 1.0
 PROBE_TIMEOUT_S = 15.0
@@ -42,6 +44,7 @@ MAX_ROUNDS = 30
 SUSPECT_MIN_S = 0.1
 SUSPECT_MAX_S = 1.0
 _LATELY_S = 10.0
+_SEARCH_AGAIN_S = 30.0
 
 
 class Discovery:
@@ -62,7 +65,12 @@ class Discovery:
         self._refresh_again = False
         self._probes: dict[str, asyncio.Task[bool]] = {}  # the latest, by address
         self._statuses: dict[str, pb.NodeStatusResponse] = {}  # if the last probe succeeded
-        self.liveness = Liveness(self._probing, self.failed)
+        self.crowding = 1.0  # see `Patience.crowding`
+        self._search_again_at_s = 0.0  # for unreachable members of a crowded cluster
+        self._elections = ElectionWatch(
+            self._needs_announcements, self._choose_follower, self._take_announcement
+        )
+        self.liveness = Liveness(self._probing, self._mute)
         for endpoint in endpoints:
             self.learn(endpoint)
         if not self._connections:
@@ -87,6 +95,21 @@ class Discovery:
             for address, status in self._statuses.items()
         )
 
+    def is_crowded_leader(self, connection: Connection) -> bool:
+        """Return whether this is the leader of a crowded cluster, which a timeout is no reason to
+        leave."""
+        return self.crowding > 1 and connection.address == self._leader and connection.is_connected
+
+    def count_sessions(self, sessions: int) -> None:
+        """Adapt to the number of sessions that a node has reported. Older nodes report none."""
+        if not sessions:
+            return
+        self.crowding = min(max(1.0, sessions / CROWD), MAX_CROWDING)
+        for connection in self._connections.values():
+            connection.patience.crowding = self.crowding
+        if self._needs_announcements():
+            self._elections.start()
+
     def learn(self, address: str) -> None:
         address = address.strip()
         if address and address not in self._connections:
@@ -98,7 +121,12 @@ class Discovery:
 
     async def ready(self, timeout_s: float) -> None:
         """Wait for the first look around, which takes a moment, so that the first call goes to the
-        leader."""
+        leader. In a crowded cluster, also wait for the successor of a lost leader."""
+        if self.crowding > 1:
+            if self._leader is not None and (leader := self._connections[self._leader]).is_broken:
+                self.failed(leader)
+            if self._elections.pending is not None:
+                await asyncio.wait({self._elections.pending}, timeout=timeout_s / 2)
         if self._looked.is_set():
             return
         self.refresh_soon()
@@ -154,10 +182,22 @@ class Discovery:
         pause_s = backoff(SUSPECT_MIN_S, SUSPECT_MAX_S, connection.failures)
         self._suspect_until[connection.address] = clock.now_s() + pause_s
         if self._leader == connection.address:
-            self._leader = None
+            self._lose_leader(is_gone=not reachable)
         if self._current == connection.address:
             self._current = None
-        self.refresh_soon()
+        if self._leader is None or self.crowding == 1:
+            self.refresh_soon()
+
+    def _lose_leader(self, *, is_gone: bool) -> None:
+        if is_gone and self._needs_announcements():
+            self._elections.expect()
+        if self._elections.pending is not None:
+            self.refresh_soon()  # in case no leader is announced
+        self._leader = None
+
+    def _mute(self, connection: Connection) -> None:
+        self.failed(connection)
+        self._elections.settle()  # an election would have ended by now
 
     def refresh_soon(self) -> None:
         """Look around in the background. Requests made meanwhile cause one more round. Nodes tell
@@ -178,6 +218,7 @@ class Discovery:
 
     async def close(self) -> None:
         self._looked.set()
+        await self._elections.close()
         await self.liveness.close()
         if self._refresh is not None:
             self._refresh.cancel()
@@ -191,7 +232,12 @@ class Discovery:
     async def _look_around(self) -> None:
         """Ask the nodes until there is a leader. An election takes a moment, a lost majority
         longer."""
+        self._search_again_at_s = clock.now_s() + _SEARCH_AGAIN_S
         for round_number in range(MAX_ROUNDS):
+            if self._elections.pending is not None:
+                await asyncio.wait({self._elections.pending})
+                if self._leader is not None:
+                    break
             self._refresh_again = False
             await self._probe_all()
             busy = self._busy_leader()
@@ -200,12 +246,64 @@ class Discovery:
                 self._current = busy.address
                 busy.patience.probed(PROBE_WAIT_S)
                 self._looked.set()
-                await asyncio.wait({self._probes[busy.address]}, timeout=PROBE_WAIT_S)
+                wait_s = PROBE_WAIT_S * self.crowding
+                await asyncio.wait({self._probes[busy.address]}, timeout=wait_s)
             self._looked.set()
             if self._leader is not None and not self._refresh_again:
-                return
+                break
             pause_s = min(REFRESH_PAUSE_S * (1 + round_number), REFRESH_PAUSE_MAX_S)
             await asyncio.sleep(random.uniform(pause_s / 2, pause_s))
+        if self.crowding > 1:
+            for connection in self._connections.values():
+                connection.stop_reconnecting()
+
+    def _needs_announcements(self) -> bool:
+        has_leader = self._leader is not None or self._elections.pending is not None
+        return self.crowding > 1 and has_leader and len(self._connections) > 1
+
+    def _usable(self) -> dict[Connection, pb.NodeStatusResponse]:
+        """Return the members that a call can reach without connecting first."""
+        return {
+            connection: status
+            for address, status in self._statuses.items()
+            if (connection := self._connections[address]).is_connected
+            and not connection.is_broken  # gRPC updates a channel's state later
+            and self._suspect_until.get(address) != math.inf
+        }
+
+    def _choose_follower(self) -> tuple[Connection | None, int]:
+        """Prepare for the next election. Return a follower that can announce it, and the current
+        term."""
+        usable, leader_id = self._usable(), self._node_ids.get(self._leader or "")
+        if len(usable) < len(self._connections) and clock.now_s() > self._search_again_at_s:
+            self.refresh_soon()  # a node may have returned
+        followers = [one for one, status in usable.items() if status.member.id != leader_id]
+        for follower in followers:
+            follower.stand_by()
+        able = [one for one in followers if usable[one].HasField("sessions")]
+        return random.choice(able) if able else None, self._leader_term
+
+    async def _take_announcement(self, follower: Connection, status: pb.NodeStatusResponse) -> None:
+        former, term = self._leader, self._leader_term
+        follower.answered(probe=True)
+        self._take_status(follower.address, status)
+        if status.member.term <= term or not status.leader:
+            return
+        self._leader = None
+        for connection, known in self._usable().items():
+            if (known.cluster_id, known.member.id) == (status.cluster_id, status.leader):
+                known.member.role, known.leader = "leader", status.leader
+                self._leader, self._leader_term = connection.address, status.member.term
+                self._suspect_until.pop(connection.address, None)
+                break
+        else:
+            self.refresh_soon()
+        self._elections.settle()
+        if former is not None and former != self._leader:
+            deposed = self._connections[former]
+            deposed.patience.crowding = 1.0
+            if not deposed.is_broken:
+                await self.liveness.answers(deposed)  # if it is paused, this frees its calls
 
     async def _probe_all(self) -> None:
         probes = {self._probing(address) for address in self.addresses}
@@ -260,14 +358,14 @@ class Discovery:
         """Ask one node for its status. Return whether that timed out."""
         connection = self._connections[address]
         # Only a unary call learns why a connection cannot be made.
-        method = _STREAMED_STATUS if address in self._statuses else NODE_STATUS
+        method = STREAMED_STATUS if address in self._statuses else NODE_STATUS
         began_s = clock.now_s()
         try:
-            reply = await connection.call(method, pb.NodeStatusRequest(), PROBE_TIMEOUT_S)
+            reply = await connection.call(method, pb.NodeStatusRequest(brief=True), PROBE_TIMEOUT_S)
         except CoordError as error:
             self._statuses.pop(address, None)
             if self._leader == address:
-                self._leader = None
+                self._lose_leader(is_gone=connection.is_broken)
             if isinstance(error, UnauthenticatedError):
                 self._suspect_until[address] = clock.now_s() + SUSPECT_MAX_S
             return isinstance(error, DeadlineError)
@@ -285,8 +383,10 @@ class Discovery:
         self._node_ids[address] = status.member.id
         if status.member.role == "leader" and status.member.term >= self._leader_term:
             self._leader, self._leader_term = address, status.member.term
+            self._elections.settle()
         elif self._leader == address:
             self._leader = None
+        self.count_sessions(status.sessions)
 
     async def _learn_members(self) -> None:
         newest_first = sorted(self._statuses.items(), key=lambda one: -one[1].member.applied_index)

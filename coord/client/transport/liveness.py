@@ -24,6 +24,9 @@ from coord.pb import cluster_pb2 as pb
 NODE_STATUS = ClientMethod(
     "/coord.v1.Cluster/NodeStatus", pb.NodeStatusRequest, pb.NodeStatusResponse, alone=True
 )
+# gRPC's server accepts at most one new call per turn of its event loop, so a busy node responds far
+# sooner on an open stream.
+STREAMED_STATUS = ClientMethod(NODE_STATUS.path, NODE_STATUS.request, NODE_STATUS.response)
 
 DOUBT_AFTER_S = 0.5
 ANSWER_WITHIN_S = 1.0
@@ -49,15 +52,14 @@ class Liveness:
         self._checks: dict[str, asyncio.Task[None]] = {}
         self._timed: dict[int, float] = {}  # when the calls to slow nodes began
         self._numbers = count()
-        self._doubts: Deadlines[tuple[Connection, int]] = Deadlines(lambda key: self._doubt(key[0]))
+        self._doubts: Deadlines[tuple[Connection, int]] = Deadlines(lambda key: self.doubt(key[0]))
 
     def begin(self, connection: Connection) -> int:
         """Watch a call that has gone out. `end` must follow, with the number returned."""
         self._open[connection.address] += 1
         watch = next(self._numbers)
-        doubt_s = DOUBT_AFTER_S
+        doubt_s = _doubt_s(connection)
         if connection.patience.lag_s > PROMPT_S:
-            doubt_s *= connection.patience.slowness
             self._timed[watch] = clock.now_s()
         self._doubts.add((connection, watch), doubt_s)
         return watch
@@ -77,7 +79,8 @@ class Liveness:
             check.cancel()
         await asyncio.gather(*checks, return_exceptions=True)
 
-    def _doubt(self, connection: Connection) -> None:
+    def doubt(self, connection: Connection) -> None:
+        """Probe a node if it has been silent, and close the connection if it stays so."""
         address = connection.address
         if address not in self._checks:
             check = asyncio.get_running_loop().create_task(self._check(connection))
@@ -88,21 +91,20 @@ class Liveness:
         """Doubt a node now and then, until this is cancelled."""
         while True:
             await asyncio.sleep(clock.poll_ms() / 1_000)
-            self._doubt(connection)
+            self.doubt(connection)
 
     async def _check(self, connection: Connection) -> None:
-        patience = connection.patience
         while True:
-            pause_s = connection.heard_at_s + DOUBT_AFTER_S * patience.slowness - clock.now_s()
+            pause_s = connection.heard_at_s + _doubt_s(connection) - clock.now_s()
             if pause_s < _MIN_PAUSE_S:
-                if not await self._answers(connection):
+                if not await self.answers(connection):
                     return
-                pause_s = max(ASK_AGAIN_AFTER_S, DOUBT_AFTER_S * patience.slowness)
+                pause_s = max(ASK_AGAIN_AFTER_S, _doubt_s(connection))
             await asyncio.sleep(pause_s)
             if not self._open[connection.address]:
                 return
 
-    async def _answers(self, connection: Connection) -> bool:
+    async def answers(self, connection: Connection) -> bool:
         """Probe a node, and return whether anything arrives. If it is mute, close the
         connection."""
         heard_at_s, probe = connection.heard_at_s, self._probe(connection.address)
@@ -120,3 +122,9 @@ class Liveness:
         self._on_mute(connection)
         await connection.close()
         return False
+
+
+def _doubt_s(connection: Connection) -> float:
+    """Return the silence after which a node is probed."""
+    patience = connection.patience
+    return DOUBT_AFTER_S * max(patience.slowness, patience.crowding)

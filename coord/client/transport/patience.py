@@ -16,6 +16,8 @@ MOST: Final = 8
 CALM_S: Final = 10.0
 PROMPT_S: Final = 0.1  # a node that answers a probe in this time is not busy
 MAX_SLOWNESS: Final = 4.0
+CROWD: Final = 100  # sessions whose probes and retries a node absorbs without delay
+MAX_CROWDING: Final = 6.0
 
 
 class Patience:
@@ -26,14 +28,16 @@ class Patience:
         self._raised_at_s = 0.0
         self.lag_s = 0.0  # the duration of the last probe, or of a faster call since then
         self._probed_at_s = 0.0
+        # A burst from many clients delays a node before any of them can measure it, so the nodes
+        # of a crowded cluster count as this many times slower in advance.
+        self.crowding = 1.0
 
     @property
     def slowness(self) -> float:
         """How many times slower than a prompt node this one has lately responded, from 1 to
         `MAX_SLOWNESS`. Unlike `factor`, it rises before anything times out."""
-        if self.lag_s <= PROMPT_S or clock.now_s() > self._probed_at_s + 2 * CALM_S:
-            return 1.0
-        return min(self.lag_s / PROMPT_S, MAX_SLOWNESS)
+        is_prompt = self.lag_s <= PROMPT_S or clock.now_s() > self._probed_at_s + 2 * CALM_S
+        return min(max(1.0 if is_prompt else self.lag_s / PROMPT_S, self.crowding), MAX_SLOWNESS)
 
     def probed(self, lag_s: float) -> None:
         """Record how long the node took to answer a probe."""

@@ -204,6 +204,7 @@ class Caller:
                 if watch is not None:
                     self.discovery.liveness.end(connection, watch)
             await asyncio.sleep(attempts.pause_s(self.discovery.has_unsuspected()))
+            await self.discovery.ready(deadline.remaining_s)
             if wait_ms and attempts.reads:
                 request = _waiting_until(request, wait_ends_s)
 
@@ -265,6 +266,8 @@ class Caller:
             self.discovery.failed(connection, reachable=True)
         elif is_no_trust(error):
             self.discovery.failed(connection, reachable=True)
+        elif _timed_out(error) and self.discovery.is_crowded_leader(connection):
+            self.discovery.liveness.doubt(connection)
         elif isinstance(error, UnavailableError | DeadlineError | OutcomeUnknownError):
             self.discovery.failed(connection, reachable=counted or bool(error.metadata))
         else:
@@ -275,10 +278,14 @@ def _is_only_slow(connection: Connection, error: CoordError, heard_at_s: float) 
     """Return whether an attempt timed out on a busy node: one that serves other calls, or answers
     probes slowly. Another node would only forward the call. `heard_at_s` is from the start of the
     attempt."""
-    timed_out = isinstance(error, DeadlineError) or error.reason == "DEADLINE"
     slowness = connection.patience.slowness
     alive_at_s = connection.heard_at_s if slowness > 1 else connection.served_at_s
-    return timed_out and alive_at_s > max(heard_at_s, clock.now_s() - ANSWER_WITHIN_S * slowness)
+    since_s = max(heard_at_s, clock.now_s() - ANSWER_WITHIN_S * slowness)
+    return _timed_out(error) and alive_at_s > since_s
+
+
+def _timed_out(error: CoordError) -> bool:
+    return isinstance(error, DeadlineError) or error.reason == "DEADLINE"
 
 
 def _waiting_until(request: Req, end_s: float) -> Req:

@@ -6,6 +6,7 @@ import asyncio
 import re
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 
 from coord.channels import PortCertificates
 from coord.core.base.access import Thing
@@ -26,12 +27,14 @@ from coord.rpc.services.quota import QuotaMethods
 from coord.rpc.version import VERSION
 from coord.runtime import errors
 from coord.runtime.errors import CallError, Code, ServiceReason
+from coord.runtime.parts import Part
 
 _PATH = "/coord.v1.Cluster/"
 _READS = reads(Thing.CLUSTER)
 _MANAGES = manages(Thing.CLUSTER)
 _ASK_TIMEOUT_S = 0.5
 _MAX_ASK_TIMEOUT_S = 3.0
+_MAX_ELECTION_WAIT_MS = 60_000
 # The version also tells whether a node runs the compiled core.
 _VERSION = VERSION + ("+compiled" if COMPILED else "")
 _OTHER_EPOCH = (
@@ -42,7 +45,7 @@ _MAX_DIGEST_WAIT_MS = 60_000
 _DIGEST_RETRY_MS = 1_000  # after a digest that exceeded its memory limit for changed rows
 
 
-class ClusterService:
+class ClusterService(Part):
     """The methods with which nodes report on themselves and on each other."""
 
     def __init__(self, backend: Backend) -> None:
@@ -51,6 +54,7 @@ class ClusterService:
         self._levels = backend.levels
         self._members = MemberChanges(backend)
         self._quota = QuotaMethods(backend)
+        self._is_closing = False
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
@@ -127,8 +131,41 @@ class ClusterService:
 
     async def node_status(self, call: Call) -> bytes:
         """Return the status of this node."""
-        call.parse(pb.NodeStatusRequest)
-        return self._own_status().SerializeToString()
+        request = call.parse(pb.NodeStatusRequest)
+        if request.wait_ms:
+            await self._await_election(request.after_term, request.wait_ms)
+        return (self._brief_status() if request.brief else self._own_status()).SerializeToString()
+
+    async def _await_election(self, after_term: int, wait_ms: int) -> None:
+        leadership = self._backend.leadership
+        wait_s = min(wait_ms, _MAX_ELECTION_WAIT_MS) / 1000
+        with suppress(TimeoutError):
+            async with asyncio.timeout(wait_s):
+                while leadership.leader_id is None or leadership.term <= after_term:
+                    if self._is_closing:
+                        raise errors.shutting_down()
+                    await leadership.wait_for_change(wait_s)
+
+    def end_waits(self, error: Exception) -> None:
+        """See `Part.end_waits`."""
+        self._is_closing = True
+        self._backend.leadership.wake_all()
+
+    def _brief_status(self) -> pb.NodeStatusResponse:
+        backend = self._backend
+        status = backend.replicator.status()
+        return pb.NodeStatusResponse(
+            cluster_id=backend.cluster_id,
+            member=pb.MemberStatus(
+                id=backend.node_id,
+                role=status.role.value,
+                term=status.term,
+                applied_index=status.applied_index,
+            ),
+            leader=status.leader_id or "",
+            member_addresses=[one.client_address for one in status.members],
+            sessions=len(backend.state.sessions),
+        )
 
     def _own_status(self) -> pb.NodeStatusResponse:
         backend = self._backend
@@ -171,6 +208,7 @@ class ClusterService:
             restored_revision=restored_revision,
             restored_state_unix_ms=restored_wall_ms,
             epoch=status.epoch,
+            sessions=len(backend.state.sessions),
             member_addresses=[one.client_address for one in status.members],
         )
 

@@ -128,6 +128,10 @@ class WorkStreams(StreamService["_WorkerStream"]):
             if not streams:
                 del self._by_session[session_id]
 
+    def count_sessions(self) -> int:
+        """Return the number of open sessions in the cluster."""
+        return len(self._backend.state.sessions)
+
     def leader(self, *, welcome: bool = False) -> pb.ServerMessage:
         """Return a message that names the leader, if it is known: its term, and its address if that
         is another node."""
@@ -310,7 +314,8 @@ class _WorkerStream(Stream):
         outcome = await dispatcher.serve(self._streams.keep_alive, call)
         del self._requests[_RENEWAL]
         if not isinstance(outcome, CallError):
-            self._put(pb.ServerMessage(alive_clock_ms=message.clock_ms))
+            sessions = self._streams.count_sessions()
+            self._put(pb.ServerMessage(alive_clock_ms=message.clock_ms, sessions=sessions))
 
     # ---- claims
 

@@ -9,7 +9,10 @@ import pytest
 from agentnode import ClusterUnreachableError, Registry, RegistryRunner, Worker, WorkerConfig
 from agentnode.worker.startup import open_session
 from coord.client import Client, HeartbeatItem, TaskSpec, TaskState, UnavailableError
-from tests.support.rpc import local_node
+from coord.pb.cluster_pb2 import NodeStatusRequest
+from coord.pb.session_pb2 import WorkerLoad
+from coord.runtime import errors
+from tests.support.rpc import local_node, refused, work_streams
 from tests.support.virtual_time import MemoryPort, now_s, on_virtual_time
 
 pytestmark = on_virtual_time
@@ -101,3 +104,61 @@ async def test_one_worker_fills_all_slots_and_keeps_their_leases(slots):
         await running
     assert {one.state for one in done} == {TaskState.COMPLETED}
     assert len(started) == slots
+
+
+@pytest.mark.parametrize("has_load", [False, True])
+@pytest.mark.parametrize("kind", ["step", "heartbeat"])
+async def test_a_full_worker_sends_keep_alives_only_to_report_its_load(kind, has_load):
+    paths = []
+    wiring = {"interceptors": [lambda path, _: paths.append(path)]}
+    async with local_node(wiring=wiring) as node, Client(node.address) as client:
+        client._core.keeper.load = WorkerLoad(cpu_millicores=1) if has_load else None
+        await client.tasks.submit("q")
+        async with client.tasks.work(["q"], slots=1, lease_ttl_ms=60_000) as work:
+            task = await anext(work)
+            async with client.locks.lock("held by the session") as grant:
+                for number in range(20):
+                    await asyncio.sleep(2)
+                    if kind == "step":
+                        await client.journal.record(task, f"step-{number}", b"")
+                    else:
+                        await work.heartbeat([HeartbeatItem(task.task_id, task.fencing_token)])
+                assert not grant.lost.is_set()
+            await work.complete(task)
+    keep_alives = sum(path.endswith("Sessions/KeepAlive") for path in paths)
+    assert keep_alives >= 7 if has_load else keep_alives == 0
+
+
+async def test_a_full_worker_of_a_crowded_cluster_reconnects_when_a_slot_is_free(monkeypatch):
+    monkeypatch.setattr("coord.client.transport.discovery.CROWD", 0.1)
+    async with (
+        local_node() as node,
+        Client(node.address) as client,
+        client.tasks.work(["q"], slots=1) as work,
+    ):
+        await asyncio.sleep(5)  # the first renewal reports the number of sessions
+        await client.tasks.submit_many([TaskSpec("q")] * 2)
+        task, streams = await anext(work), work_streams(node.server).streams
+        next(iter(streams))._handle.fail(errors.no_leader())
+        await asyncio.sleep(2)
+        (renewed,) = await work.heartbeat([HeartbeatItem(task.task_id, task.fencing_token)])
+        assert (renewed.error, streams) == (None, set())
+        async with asyncio.timeout(0.5):
+            await work.complete(task)
+            await anext(work)
+
+
+async def test_a_status_request_waits_for_a_newer_leader_until_the_node_stops():
+    async with local_node() as node:
+        term, began_s = node.server.leadership.term, now_s()
+
+        async def ask(after_term):
+            request = NodeStatusRequest(brief=True, after_term=after_term, wait_ms=2**63)
+            return await node.stubs.cluster.NodeStatus(request)
+
+        assert (await ask(term - 1)).HasField("sessions")
+        assert (await ask(term)).member.term == term
+        assert now_s() - began_s == pytest.approx(60, abs=0.1)
+        asyncio.get_running_loop().call_later(1, node.server.refuse_calls)
+        assert (await refused(ask(term)))[1] == "SHUTTING_DOWN"
+        assert now_s() - began_s == pytest.approx(61, abs=0.1)

@@ -1,0 +1,106 @@
+"""How the clients of a crowded cluster learn of a new leader.
+
+If each of a thousand clients probed every node until an election ended, and sent its calls through
+a follower meanwhile, the new leader would start with more work than it can do within a lease.
+Instead, each client keeps one long poll at a follower, which responds when the leader changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import random
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from coord.client.transport.channel import Connection
+from coord.client.transport.errors import CoordError
+from coord.client.transport.liveness import STREAMED_STATUS
+from coord.pb import cluster_pb2 as pb
+
+ELECTION_WAIT_S: Final = 3.0
+_WAIT_PARTS: Final = 4  # so that the wait stretches while the client's own event loop is late
+_POLL_MS: Final = 60_000
+_POLL_TIMEOUT_S: Final = 70.0
+_PAUSE_S: Final = (1.0, 10.0)  # between polls, which would otherwise all follow an election
+
+
+class ElectionWatch:
+    """The long poll of one client. `choose` returns the follower to ask, if any, and the term of
+    the last known leader. `on_status` receives each response."""
+
+    def __init__(
+        self,
+        is_needed: Callable[[], bool],
+        choose: Callable[[], tuple[Connection | None, int]],
+        on_status: Callable[[Connection, pb.NodeStatusResponse], Coroutine[Any, Any, None]],
+    ) -> None:
+        self.pending: asyncio.Task[None] | None = None  # while a result is expected
+        self._is_needed = is_needed
+        self._choose = choose
+        self._on_status = on_status
+        self._polling: asyncio.Task[None] | None = None
+        self._hurry = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._is_closed = False
+
+    def start(self) -> None:
+        """Keep a poll open for as long as it `is_needed`."""
+        if self._polling is None or self._polling.done():
+            self._polling = self._spawn(self._poll)
+
+    def expect(self) -> None:
+        """Set `pending` until `settle` is called or the poll fails, but only for a few seconds."""
+        if self.pending is None:
+            self.pending = self._spawn(self._wait)
+            self._hurry.set()
+            self.start()
+
+    def settle(self) -> None:
+        """Stop expecting a result."""
+        pending, self.pending = self.pending, None
+        self._hurry.clear()
+        if pending is not None:
+            pending.cancel()
+
+    async def close(self) -> None:
+        self._is_closed, self.pending = True, None
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _spawn(self, job: Callable[[], Coroutine[Any, Any, None]]) -> asyncio.Task[None] | None:
+        if self._is_closed:
+            return None
+        # The empty context keeps the task from counting as a branch of a calling handler.
+        task = contextvars.Context().run(asyncio.create_task, job())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _wait(self) -> None:
+        for _ in range(_WAIT_PARTS):
+            await asyncio.sleep(ELECTION_WAIT_S / _WAIT_PARTS)
+        self.pending = None
+
+    async def _poll(self) -> None:
+        while self._is_needed():
+            self._hurry.clear()
+            await self._ask()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(random.uniform(*_PAUSE_S)):
+                    await self._hurry.wait()
+
+    async def _ask(self) -> None:
+        follower, term = self._choose()
+        if follower is None:
+            self.settle()
+            return
+        request = pb.NodeStatusRequest(brief=True, after_term=term, wait_ms=_POLL_MS)
+        try:
+            status = await follower.call(STREAMED_STATUS, request, _POLL_TIMEOUT_S)
+        except CoordError:
+            self.settle()
+        else:
+            await self._on_status(follower, status)
