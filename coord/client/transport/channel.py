@@ -94,6 +94,7 @@ class Connection:
         self._channel: grpc.aio.Channel | None = None
         self._callables: dict[str, Callable[..., Any]] = {}
         self._stream: CallStream | None = None
+        self._overflow: list[CallStream] = []  # used while `_stream` is full
         self._streams = True  # until the node says that it knows none
         # The node and the client do not trust each other. A stream would wait for its connection,
         # but a call by itself learns the reason at once.
@@ -229,8 +230,7 @@ class Connection:
         await asyncio.gather(*closing, return_exceptions=True)
         channel, self._channel = self._channel, None
         self._callables.clear()
-        stream, self._stream = self._stream, None
-        if stream is not None:
+        for stream in self._take_streams():
             await stream.close(_closed_under_call())
         if channel is not None:
             await channel.close(None)
@@ -259,7 +259,19 @@ class Connection:
         channel = self._open_channel()
         if self._stream is None or not self._stream.usable:
             self._stream = CallStream(channel, self._access.metadata)
-        return self._stream
+        if self._stream.has_capacity:
+            return self._stream
+        for stream in self._overflow:
+            if stream.has_capacity:
+                return stream
+        stream = CallStream(channel, self._access.metadata)
+        self._overflow = [*(one for one in self._overflow if one.usable), stream]
+        return stream
+
+    def _take_streams(self) -> list[CallStream]:
+        streams = [one for one in (self._stream, *self._overflow) if one is not None]
+        self._stream, self._overflow = None, []
+        return streams
 
     def _callable(self, method: ClientMethod[Any, Any]) -> Callable[..., Any]:
         channel = self._open_channel()
@@ -276,8 +288,7 @@ class Connection:
     def _retire(self) -> None:
         channel, self._channel = self._channel, None
         self._callables.clear()
-        stream, self._stream = self._stream, None
-        if stream is not None:
+        for stream in self._take_streams():
             stream.drain()
         if channel is not None:
             # A channel without a connection has no answers to wait for. It would go on connecting,

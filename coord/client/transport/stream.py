@@ -28,6 +28,7 @@ from coord.pb import stream_pb2 as pb
 
 CALLS_PATH: Final = "/coord.v1.Stream/Calls"
 MAX_CALL_BYTES: Final = 256 * 1024  # larger requests travel alone, and hold up nobody
+MAX_OPEN_CALLS: Final = 8_000  # a node refuses more than 8,192 on one stream
 _MAX_MESSAGE_BYTES: Final = 1024 * 1024
 
 
@@ -55,6 +56,11 @@ class CallStream:
         self._connected = False
         self._writer: asyncio.Task[None] | None = None  # while there is something to write
         self._reader = self._loop.create_task(self._read())
+
+    @property
+    def has_capacity(self) -> bool:
+        """True if the stream can take another call."""
+        return self.usable and len(self._pending) < MAX_OPEN_CALLS
 
     async def call(
         self, path: str, raw: bytes, timeout_s: float, metadata: tuple[tuple[str, str], ...]

@@ -162,3 +162,15 @@ async def test_a_status_request_waits_for_a_newer_leader_until_the_node_stops():
         asyncio.get_running_loop().call_later(1, node.server.refuse_calls)
         assert (await refused(ask(term)))[1] == "SHUTTING_DOWN"
         assert now_s() - began_s == pytest.approx(61, abs=0.1)
+
+
+async def test_more_waits_than_one_stream_holds_do_not_block_other_calls(monkeypatch):
+    monkeypatch.setattr("coord.rpc.streams.calls._MAX_OPEN_CALLS", 4)
+    monkeypatch.setattr("coord.client.transport.stream.MAX_OPEN_CALLS", 4)
+    async with local_node() as node, Client(node.address) as client:
+        ids = [one.task_id for one in await client.tasks.submit_many([TaskSpec("q")] * 10)]
+        waits = asyncio.gather(*(client.tasks.wait([one], timeout_ms=5_000) for one in ids))
+        await asyncio.sleep(1)
+        for one in ids:
+            await client.tasks.cancel(one, timeout_ms=500)
+        assert [task.state for (task,) in await waits] == [TaskState.CANCELLED] * 10
