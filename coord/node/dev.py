@@ -232,7 +232,7 @@ class _DevCluster:
         keepers = [asyncio.create_task(self._keep(n)) for n in self._layout.addresses]
         web_keepers = [asyncio.create_task(self._keep_web())] if with_web else []
         announcer = asyncio.create_task(self._announce(web_keepers))
-        others = [announcer, asyncio.create_task(self._stopping.wait())]
+        others: list[asyncio.Future[Any]] = [announcer, asyncio.create_task(self._stopping.wait())]
         all_gone = asyncio.gather(*keepers)
         try:
             await asyncio.wait((all_gone, *others), return_when=asyncio.FIRST_COMPLETED)
