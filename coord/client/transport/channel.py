@@ -110,7 +110,13 @@ class Connection:
     @property
     def is_broken(self) -> bool:
         """True if the call stream lost its connection, and no probe has succeeded since."""
-        return self._stream is not None and self._stream.is_broken
+        return self._stream is not None and self._stream.broken_at_s is not None
+
+    @property
+    def broken_for_s(self) -> float:
+        """How long `is_broken` has been true."""
+        since_s = None if self._stream is None else self._stream.broken_at_s
+        return 0.0 if since_s is None else clock.now_s() - since_s
 
     def stand_by(self) -> None:
         """Open the call stream before it is needed, because a busy node is slow to accept one."""

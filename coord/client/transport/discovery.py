@@ -27,7 +27,7 @@ from google.protobuf.message import Message
 from coord import clock
 from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
-from coord.client.transport.elections import ElectionWatch
+from coord.client.transport.elections import ELECTION_WAIT_S, ElectionWatch
 from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
 from coord.client.transport.liveness import NODE_STATUS, STREAMED_STATUS, Liveness
 from coord.client.transport.patience import CROWD, MAX_CROWDING, MAX_SLOWNESS
@@ -124,7 +124,11 @@ class Discovery:
         leader. In a crowded cluster, also wait for the successor of a lost leader."""
         if self.crowding > 1:
             if self._leader is not None and (leader := self._connections[self._leader]).is_broken:
-                self.failed(leader)
+                # A proxy may have closed an idle connection long ago, without any election.
+                if leader.broken_for_s > ELECTION_WAIT_S:
+                    self._mute(leader)
+                else:
+                    self.failed(leader)
             if self._elections.pending is not None:
                 await asyncio.wait({self._elections.pending}, timeout=timeout_s / 2)
         if self._looked.is_set():

@@ -14,6 +14,7 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
+from coord import clock
 from coord.client.transport.errors import (
     CoordError,
     OutcomeUnknownError,
@@ -44,7 +45,7 @@ class CallStream:
         self, channel: grpc.aio.Channel, metadata: tuple[tuple[str, str], ...] = ()
     ) -> None:
         self.usable = True
-        self.is_broken = False  # its connection was lost
+        self.broken_at_s: float | None = None  # when its connection was lost
         self._answered = False
         self._loop = asyncio.get_running_loop()
         # None once it has ended: errors keep this object, and a closed channel goes on connecting
@@ -142,7 +143,8 @@ class CallStream:
                 self._answered = True
                 self._take(pb.AnswerBatch.FromString(data))
         except grpc.aio.AioRpcError as error:
-            self.is_broken = error.code() is grpc.StatusCode.UNAVAILABLE
+            if error.code() is grpc.StatusCode.UNAVAILABLE:
+                self.broken_at_s = clock.now_s()
             self._end(_as_end(error, answered=self._answered))
         except asyncio.CancelledError:
             # Not raised again: the task would keep the traceback, and with it the closed channel.

@@ -144,6 +144,15 @@ async def test_a_client_that_alone_cannot_connect_to_the_leader_uses_a_follower(
         assert await read_s(client) < 0.1
 
 
+async def test_a_connection_that_was_closed_while_idle_delays_no_call():
+    cluster = Cluster()
+    async with cluster.client() as client:
+        await cluster.leader.port.close()
+        cluster.leader.port.open()
+        await asyncio.sleep(5)
+        assert await read_s(client) < 0.1
+
+
 @pytest.mark.parametrize("timeout_ms", [500, 20_000])
 async def test_a_client_that_alone_hears_nothing_from_the_leader_uses_a_follower(timeout_ms):
     cluster = Cluster()
