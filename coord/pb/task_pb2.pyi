@@ -535,30 +535,36 @@ class GetTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task: _Optional[_Union[TaskInfo, _Mapping]] = ...) -> None: ...
 
 class WaitTasksRequest(_message.Message):
-    __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any", "accept_pointers")
+    __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any", "shared", "accept_pointers")
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     OMIT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     UNTIL_ANY_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_ids: _containers.RepeatedScalarFieldContainer[str]
     wait_ms: int
     omit_payload: bool
     until_any: bool
+    shared: bool
     accept_pointers: bool
-    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: bool = ..., until_any: bool = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: bool = ..., until_any: bool = ..., shared: bool = ..., accept_pointers: bool = ...) -> None: ...
 
 class WaitTasksResponse(_message.Message):
-    __slots__ = ("header", "tasks", "all_done", "unknown_task_ids")
+    __slots__ = ("header", "tasks", "all_done", "unknown_task_ids", "shared", "unshared_task_ids")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ALL_DONE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
+    UNSHARED_TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     tasks: _containers.RepeatedCompositeFieldContainer[TaskInfo]
     all_done: bool
     unknown_task_ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: bool = ..., unknown_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    shared: bool
+    unshared_task_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: bool = ..., unknown_task_ids: _Optional[_Iterable[str]] = ..., shared: bool = ..., unshared_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload", "accept_pointers", "search")

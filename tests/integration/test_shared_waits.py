@@ -4,10 +4,20 @@ import asyncio
 
 import pytest
 
-from coord.client import Client, DeadlineError, NotFoundError, PermissionDeniedError, TaskSpec
+from coord.client import (
+    Client,
+    CoordError,
+    DeadlineError,
+    NotFoundError,
+    PermissionDeniedError,
+    RetentionPolicy,
+    TaskSpec,
+)
 from coord.client.transport import shared_waits
 from coord.client.transport.channel import Connection
 from coord.rpc.streams import calls
+from coord.values.errors import ValueUnavailableError
+from coord.values.front import Values
 from tests.support.faults import endpoints, running_cluster
 from tests.support.rpc import local_node
 from tests.support.virtual_time import now_s, on_virtual_time
@@ -18,6 +28,7 @@ class Polls:
 
     def __init__(self):
         self.open = 0
+        self.delay_s = 0
         self.intercept = lambda request: None
 
 
@@ -31,7 +42,7 @@ def polls(monkeypatch):
         polls.intercept(request)
         polls.open += 1
         try:
-            return await call(self, method, request, *args)
+            return await asyncio.sleep(polls.delay_s, await call(self, method, request, *args))
         finally:
             polls.open -= 1
 
@@ -149,18 +160,48 @@ async def test_cancelled_waits_leave_no_poll_open(client, polls):
 
 
 @on_virtual_time
-async def test_tasks_with_a_brief_retention_keep_their_own_polls(client, polls):
-    tasks = await client.tasks.submit_many([TaskSpec("q", b"", retention_ms=1)] * 20)
-    ids = [one.task_id for one in tasks]
-    waits = start(client, ids)
-    await asyncio.sleep(1)
-    assert polls.open == 20
+@pytest.mark.parametrize("cause", ["retention", "eviction", "older node"])
+async def test_a_result_arrives_although_its_task_is_purged_soon(polls, cause):
+    polls.delay_s = 2
+    if cause == "older node":
+        polls.intercept = lambda request: request.ClearField("shared")
+    async with local_node() as node, Client(node.address) as client, Client(node.address) as other:
+        spec = TaskSpec("q", retention_ms=0 if cause == "eviction" else 100)
+        ids = [one.task_id for one in await other.tasks.submit_many([spec] * 12)]
+        if cause == "eviction":
+            policy = RetentionPolicy.DROP_RESULTS_OLDEST
+            await other.queues.configure("q", quota_tasks=12, policy=policy)
+        waits = start(client, ids)
+        await asyncio.sleep(3)
+        for task in await other.tasks.claim(["q"], max_tasks=12):
+            await other.tasks.complete(task, task.task_id.encode())
+            await asyncio.sleep(0.2)
+            await other.tasks.submit("q")
+        assert [task.result.decode() for task in await asyncio.gather(*waits)] == ids
+        with pytest.raises(NotFoundError):
+            await other.tasks.get(ids[-1])
+
+
+@on_virtual_time
+@pytest.mark.parametrize("lost", [False, True])
+async def test_an_unreadable_result_fails_only_its_own_wait(client, monkeypatch, lost):
+    async def read(self, keys):
+        raise ValueUnavailableError(keys[0], lost=lost)
+
+    monkeypatch.setattr(Values, "cached", lambda self, key: None)
+    monkeypatch.setattr(Values, "read", read)
+    first, *ids = await submit(client)
+    *waits, unreadable = start(client, [*ids, first])
+    (task,) = await client.tasks.claim(["q"])
+    await client.tasks.complete(task, bytes(20_000))
+    with pytest.raises(CoordError, match=f"cannot read the data of task {first}"):
+        await unreadable
     await check_each_ends_with_its_task(client, ids, waits)
 
 
 @on_virtual_time
 async def test_a_node_that_ignores_until_any_delays_no_result(client, polls):
-    polls.intercept = lambda request: request.ClearField("until_any")
+    polls.intercept = lambda request: [request.ClearField(one) for one in ("until_any", "shared")]
     ids = await submit(client)
     await check_each_ends_with_its_task(client, ids, start(client, ids))
 

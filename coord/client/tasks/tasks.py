@@ -566,7 +566,6 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
     ) -> _Submits:
         async def send(items: Sequence[Item], deadline: Deadline) -> Sequence[SubmittedTask]:
             specs, traces = split_traces(items)
-            self._core.waits.note_retention(specs)
 
             def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
                 return pb.SubmitRequest(

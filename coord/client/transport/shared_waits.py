@@ -3,6 +3,7 @@
 A stream carries a limited number of calls, and all of them are retried when the leader fails. So
 waits that begin together share one `Tasks.Wait`. Sharing is only a shortcut: if anything concerns a
 single wait, such as its deadline or a missing permission, its caller gets None and polls by itself.
+That includes a task that could finish and be purged between two polls, which only the node knows.
 """
 
 from __future__ import annotations
@@ -21,8 +22,7 @@ from coord.pb import task_pb2 as pb
 WAIT_TASK = ClientMethod("/coord.v1.Tasks/Wait", pb.WaitTasksRequest, pb.WaitTasksResponse)
 
 _UNSHARED: Final = 8  # concurrent waits, before further ones share their polls
-_UNSHARED_IF_BRIEF: Final = 4_096  # the same, once a task has had a brief retention
-_BRIEF_RETENTION_MS: Final = 60_000
+_UNSHARED_IF_REFUSED: Final = 4_096  # the same, once a node has declined to share a wait
 _GROUP_SIZE: Final = 32  # the node examines the whole group whenever one of its tasks finishes
 _MANY_POLLS: Final = 2_048  # from here on, new waits are collected for `_COLLECT_S`
 _COLLECT_S: Final = 0.05
@@ -57,8 +57,8 @@ class SharedWaits:
         self._polls = polls
         self._open = 0
         self._unshared = _UNSHARED
-        # A node of 0.1.0 ignores `until_any`. Polls do not wait until a response rules that out.
-        self._is_supported: bool | None = None
+        # Older nodes ignore `shared`. Polls do not wait until a response rules that out.
+        self._is_supported = False
         self._unsent: dict[_Options, list[_Wait]] = {}
         self._groups: dict[asyncio.Task[None], set[_Wait]] = {}
 
@@ -68,19 +68,13 @@ class SharedWaits:
     def __exit__(self, *_: object) -> None:
         self._open -= 1
 
-    def note_retention(self, specs: Sequence[pb.TaskSpec]) -> None:
-        """Avoid sharing if tasks like these could finish and be purged between two polls."""
-        for spec in specs:
-            if 0 < spec.retention_ms < _BRIEF_RETENTION_MS:
-                self._unshared = _UNSHARED_IF_BRIEF
-
     async def finished(
         self, task_id: str, omit_payload: bool, wait_s: float | None, timeout_ms: int
     ) -> pb.TaskInfo | None:
         """Return the task when it has finished, or None after `wait_s` at the latest. Raises
         CoordError if no node responds within `timeout_ms`."""
         is_short = wait_s is not None and wait_s < _SHORTEST_S
-        if self._open <= self._unshared or is_short or self._is_supported is False:
+        if self._open <= self._unshared or is_short:
             return None
         loop = asyncio.get_running_loop()
         wait = _Wait(task_id, loop.create_future())
@@ -136,6 +130,7 @@ class SharedWaits:
                 task_ids=[one.task_id for one in waits],
                 omit_payload=options.omit_payload,
                 until_any=True,
+                shared=True,
                 accept_pointers=True,
             )
             reply = await self._polls.poll(WAIT_TASK, request, end, options.timeout_ms)
@@ -145,13 +140,12 @@ class SharedWaits:
             for one in waits:
                 one.end(error if error.retryable else None)
             return
-        if any(task.state not in _FINISHED for task in reply.tasks):
-            self._is_supported = False
-            return
-        if not reply.all_done:
-            self._is_supported = True
-        ended: dict[str, pb.TaskInfo | None] = dict.fromkeys(reply.unknown_task_ids)
-        ended.update({task.task_id: task for task in reply.tasks})
+        self._is_supported = reply.shared
+        refused = reply.unshared_task_ids if reply.shared else request.task_ids
+        if refused:
+            self._unshared = _UNSHARED_IF_REFUSED
+        ended: dict[str, pb.TaskInfo | None] = dict.fromkeys([*reply.unknown_task_ids, *refused])
+        ended.update({task.task_id: task for task in reply.tasks if task.state in _FINISHED})
         for one in waits:
             if one.task_id in ended:
                 one.end(ended[one.task_id])

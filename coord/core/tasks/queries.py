@@ -27,7 +27,7 @@ from coord.core.tasks.lifecycle.inheriting import trace_of
 from coord.core.tasks.mail import shown_signals
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queues.quota import Taken, counted_for
-from coord.core.tasks.queues.records import NamespaceQuota, Queue
+from coord.core.tasks.queues.records import NamespaceQuota, Queue, RetentionPolicy
 from coord.core.tasks.records import NO_HINTS, Task, serial_of, serial_of_rank, task_id_of
 from coord.core.tasks.retention import kept_ms
 from coord.core.tasks.spec import TaskSpec, copy_options
@@ -95,6 +95,14 @@ def is_finished(state: State, task_id: str, namespace: str = DEFAULT_NAMESPACE) 
     """Return whether a task has ended; None if it is not (or no longer) known."""
     task = state.tasks.get(serial_of(task_id))
     return None if task is None or task.queue[0] != namespace else task.finished
+
+
+def may_be_purged_within(state: State, task_id: str, period_ms: int) -> bool:
+    """Return whether an existing task may be purged this soon after it finishes."""
+    task = state.tasks[serial_of(task_id)]
+    if 0 < task.options.retention_ms < period_ms:
+        return True
+    return state.task_tables.queues[task.queue].policy is RetentionPolicy.DROP_RESULTS_OLDEST
 
 
 def check_held(

@@ -17,9 +17,10 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
+from coord.codec.errors import UnreadableValueError
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import EventKind
-from coord.core.tasks.queries import TaskInfo, get_task, is_finished
+from coord.core.tasks.queries import TaskInfo, get_task, is_finished, may_be_purged_within
 from coord.core.tasks.states import TaskState
 from coord.pb import task_pb2 as pb
 from coord.rpc.call import Call, Handler
@@ -31,6 +32,7 @@ from coord.runtime.watches import Subject, Watch, subject
 
 _MAX_BYTES: Final = LIMITS.max_answer_bytes
 _BARRIER_S: Final = 1.0  # reserved at the end of a wait, in case it needs a read barrier
+_BRIEF_RETENTION_MS: Final = 60_000
 _FINISHED: Final[frozenset[int]] = frozenset(
     {TaskState.COMPLETED, TaskState.DEAD, TaskState.CANCELLED}
 )
@@ -50,7 +52,10 @@ class TaskWaits:
         with backend.parked(call), backend.watches.watch(_ends_of(task_ids)) as watch:
             proposed = backend.proposer.proposed
             left = self._unfinished(task_ids, call.namespace)
-            if len(left) > most_left:
+            brief = self._briefly_kept(left) if request.shared else set()
+            if brief:
+                until = backend.wait_until(call, 0)
+            elif len(left) > most_left:
                 await self._until_gone(call, left, most_left, watch, until - _BARRIER_S)
                 await asyncio.sleep(0)  # the proposer learns of an entry after the watches
             if not backend.proposer.has_applied_after(proposed):
@@ -61,7 +66,7 @@ class TaskWaits:
                 await call.room(_MAX_BYTES)
                 reader = ValueReader(backend.values, call)
                 response = await reader.build(
-                    partial(self._show, call, task_ids, request, reader, in_time)
+                    partial(self._show, call, task_ids, request, reader, in_time, brief)
                 )
                 if response is not None:
                     return response
@@ -83,7 +88,7 @@ class TaskWaits:
                 told = pb.WaitTasksResponse.FromString(answer)
                 left = {*task_ids}.difference(told.unknown_task_ids)
                 left -= {one.task_id for one in told.tasks if int(one.state) in _FINISHED}
-                if len(left) <= most_left:
+                if len(left) <= most_left or told.unshared_task_ids:
                     return answer
                 del answer, told
                 call.settle()
@@ -108,6 +113,10 @@ class TaskWaits:
         state = self._backend.state
         return {one for one in task_ids if is_finished(state, one, namespace) is False}
 
+    def _briefly_kept(self, task_ids: Iterable[str]) -> set[str]:
+        state = self._backend.state
+        return {one for one in task_ids if may_be_purged_within(state, one, _BRIEF_RETENTION_MS)}
+
     def _show(
         self,
         call: Call,
@@ -115,6 +124,7 @@ class TaskWaits:
         request: pb.WaitTasksRequest,
         reader: ValueReader,
         in_time: bool,
+        brief: set[str],
     ) -> bytes | None:
         """Return the response, or None if tasks were redriven meanwhile and the wait continues."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
@@ -122,16 +132,24 @@ class TaskWaits:
         unfinished = self._unfinished(task_ids, namespace)
         if in_time and len(unfinished) > _most_left(request, task_ids):
             return None
-        response = pb.WaitTasksResponse(all_done=not unfinished)
+        response = pb.WaitTasksResponse(all_done=not unfinished, shared=request.shared)
         size = 0
         for task_id in task_ids:
             if request.until_any and task_id in unfinished:
+                if task_id in brief:
+                    response.unshared_task_ids.append(task_id)
                 continue
             info = get_task(state, task_id, now_ms, namespace)
             if not isinstance(info, TaskInfo):
                 response.unknown_task_ids.append(task_id)
                 continue
-            task = task_info(info, reader, omit_payload=request.omit_payload)
+            try:
+                task = task_info(info, reader, omit_payload=request.omit_payload)
+            except UnreadableValueError:
+                if not request.shared:
+                    raise
+                response.unshared_task_ids.append(task_id)
+                continue
             size += task.ByteSize()
             if size > _MAX_BYTES:
                 if request.until_any and response.tasks:
