@@ -24,6 +24,7 @@ async def with_task_ids(
     """Replace the keys in `task_id` or `task_ids`. The command itself reports unknown ones."""
     single, several = arguments.get("task_id"), arguments.get("task_ids") or ()
     if keys := {one for one in (single, *several) if one and not _TASK_ID.fullmatch(one)}:
+        "".join(keys).encode()  # reject invalid text before searching for it
         with suppress(PermissionDeniedError, UnimplementedError):
             async with connect() as client:
                 ids = await _search(client, keys)
