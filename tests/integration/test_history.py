@@ -267,6 +267,9 @@ async def test_a_stalled_copy_stops_an_erasure_and_warns_of_a_removal(
             server = nodes.nodes["n3"].server
             await eventually(lambda: server.replicator.status().role.value != "learner")
             await eventually(lambda: "cannot copy" in server.backend.history_copy())
+            # Its peers learn that n3 votes only once it has synced that fact.
+            peers = [nodes.nodes[one].server.replicator._driver.usable() for one in ("n1", "n2")]
+            await eventually(lambda: all("n3" in peer.leading._able_to_lead() for peer in peers))
             await client.cluster.transfer_leader("n3")
             with pytest.raises((CommandError, CoordError), match=r"incomplete .cannot copy from"):
                 await shell.run("coord erase --label user=annika --yes --timeout-ms 1000")
