@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -85,6 +86,7 @@ class FakeCore:
 
     def __init__(self, unfinished_calls: int = 0) -> None:
         self.caller = self
+        self.waits = nullcontext()
         self.calls: list[tuple[int, int]] = []
         self._unfinished_calls = unfinished_calls
 
