@@ -1,0 +1,1 @@
+"""Whole runs: reading them from the cluster, and their export files."""
