@@ -23,7 +23,7 @@ from bench.scenarios import QUICK, SCENARIOS
 from bench.systems import PEERS
 from bench.systems.base import System
 from bench.systems.checkout import CheckoutSystem
-from bench.systems.coord import CoordSystem
+from bench.systems.coord import CoordSystem, RecordingSystem
 
 QUICK_TIMING = Timing(
     warmup_s=0.5,
@@ -90,6 +90,7 @@ class Options:
     scenarios: tuple[str, ...]
     nodes: tuple[int, ...]
     peers: tuple[str, ...]
+    record_inputs: bool
     rounds: int
     timing: Timing
     report: Report
@@ -105,6 +106,7 @@ def parse(arguments: Sequence[str]) -> Options:
     add("--peers", type=_names(PEERS), default=(), metavar="A,B", help=f"all, or {_list(PEERS)}")
     add("--checkout", type=_paths, default=(), metavar="DIR,DIR", help="other versions of coord")
     add("--waiting", type=at_least_one, metavar="N", help="waiting runs (default 2,000)")
+    add("--record-inputs", action="store_true", help="also measure agents that record inputs")
     add("--active", type=_counts, metavar="200,1000", help="active agents (default: find the most)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
     add("--rounds", type=at_least_one, help="default 3; quick 1")
@@ -128,6 +130,7 @@ def parse(arguments: Sequence[str]) -> Options:
         scenarios=found.scenario or (QUICK if found.quick else tuple(SCENARIOS)),
         nodes=found.nodes,
         peers=found.peers,
+        record_inputs=found.record_inputs,
         rounds=found.rounds or (1 if found.quick else 3),
         timing=_timing(found),
         report=Report(found.json, found.markdown, found.plot),
@@ -178,6 +181,7 @@ def run(options: Options, command: str, progress: Console, output: Console) -> i
         return 0
     scenarios = [SCENARIOS[name] for name in options.scenarios]
     systems: list[System] = [CoordSystem(nodes) for nodes in options.nodes]
+    systems += [RecordingSystem(nodes) for nodes in options.nodes if options.record_inputs]
     systems += [CheckoutSystem(root) for root in options.checkouts]
     systems += [PEERS[name]() for name in options.peers]
     with Place(options.directory) as place:

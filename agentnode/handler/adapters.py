@@ -13,6 +13,8 @@ from agentnode.errors import ReplayError
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.parking import Change
+from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
+from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:

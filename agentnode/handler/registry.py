@@ -20,6 +20,7 @@ from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.cells import Declarations
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
+from agentnode.replay.inputs.capture import Redact
 from agentnode.replay.marks import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
@@ -100,6 +101,7 @@ class Handler:
     declaration: Callable[[], Declaration] | None = None  # returns its options and schemas
     state_keys: StateKeys | None = None
     middleware: tuple[Callable[..., Any], ...] = ()
+    record_inputs: bool | Redact = False
 
     @property
     def parameters(self) -> int:
@@ -204,6 +206,7 @@ class Registry:
         self.version = version or ""
         self.schedules: dict[str, PutSchedule] = {}  # by name; see `Agent.schedule`
         self._middleware: tuple[Callable[..., Any], ...] = ()  # see `Agent`
+        self._record_inputs: bool | Redact = False  # likewise
         # The agent's workflows by name, each with a function that discards its cached graph.
         self._workflows: dict[str, Callable[[], None]] = {}
         self._declarations = Declarations()
@@ -267,6 +270,8 @@ class Registry:
                     f"{other.name!r} and {handler.name!r} both handle tasks of type {name!r}:"
                     " remove the alias"
                 )
+        if self._record_inputs:
+            handler = replace(handler, record_inputs=self._record_inputs)
         if self._parks:
             handler = replace(handler, source=source_mark(handler.function, self.version))
         if handler.name in self._handlers:

@@ -26,6 +26,7 @@ from agentnode.replay.calls import Call, Kind
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
+from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.matching import Request
 from agentnode.replay.order import Turn
@@ -61,6 +62,7 @@ class DurableCall:
         self._call = call
         self._origin = origin
         self._slot: Slot
+        self._input: Captured | None = None  # of a step that runs
         self._request: Request | None = None
         self._turn = Turn()
         self._is_replayed = False
@@ -261,6 +263,8 @@ class DurableCall:
         return value
 
     async def _run_step(self) -> Any:
+        inputs = self._run.journal.inputs
+        self._input = inputs.capture(self._call)
         try:
             value = await self._invoke()
         except BaseException as error:
@@ -268,7 +272,7 @@ class DurableCall:
             raise
         self._run.check_arguments(self._call, self._origin)
         outcome, value = self._call.round_trip(value)
-        item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
+        item = inputs.attach(JournalWrite(JournalState.STEP, self._slot.key, outcome), self._input)
         run = self._run
         if run.branches.alone and run.journal.is_idle and not self._was_cancelled:
             # Writing from the handler's own task saves a task and three iterations of the loop.
@@ -365,7 +369,7 @@ class DurableCall:
     async def _announce(self, repeatable: bool) -> bytes | Announced:
         """Announce an effect. If the call is cancelled meanwhile, the announcement is withdrawn."""
         effects, start = self._run.effects, self._run.journal.start
-        begun = start(effects.begin(self._call, repeatable=repeatable))
+        begun = start(effects.begin(self._call, effects.capture(self._call), repeatable=repeatable))
         try:
             return await shielded(begun)
         except asyncio.CancelledError:
@@ -392,7 +396,7 @@ class DurableCall:
             is_failure = isinstance(error, Exception) and not isinstance(error, TaskCancelledError)
         if not is_failure or not self._run.is_recording:
             return
-        item = self._run.exception(self._slot, error)
+        item = self._run.journal.inputs.attach(self._run.exception(self._slot, error), self._input)
         try:
             await self._submit_outcome([item], self._run.learn).wait()
         except Exception as refusal:
@@ -491,6 +495,7 @@ class DurableCall:
             expired += [at for at, one in self._timeouts_at_start.items() if one.expired()]
             content = {"timeouts": sorted(set(expired)), "after_ms": run.elapsed_ms}
             item = run.failure(self._slot, Note.CANCELLED, content)
+            item = run.journal.inputs.attach(item, self._input)
             await self._hold(self._submit([item], run.learn))
         finally:
             if is_wait:

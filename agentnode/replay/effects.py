@@ -16,6 +16,7 @@ from agentnode.errors import PermanentError, UnfinishedSideEffectError
 from agentnode.replay import legacy_effects as ledger
 from agentnode.replay.calls import Call
 from agentnode.replay.history import History
+from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Journal, Written, is_without_journal
 from agentnode.replay.outcomes import stored
 from agentnode.replay.slots import Note, Slot
@@ -32,6 +33,7 @@ class Announced:
     call: Call
     writes: int = 0
     intent: ledger.Intent | None = None
+    input: Captured | None = None
 
 
 class Effects:
@@ -53,16 +55,25 @@ class Effects:
         self._uses_ledger = claim.handover is not None  # an earlier holder may have done so
         self._allowed: set[str] = set()  # what this run may have made happen
 
-    async def begin(self, call: Call, *, repeatable: bool) -> bytes | Announced:
+    def capture(self, call: Call) -> Captured | None:
+        """Return the input for `begin`. An effect that begins again keeps its place in the journal,
+        so its input must not build on later ones, which a fork may lack."""
+        is_repeat = call.identity in self._history.unfinished_effects
+        return self._journal.inputs.capture(call, standalone=is_repeat)
+
+    async def begin(
+        self, call: Call, given: Captured | None = None, *, repeatable: bool
+    ) -> bytes | Announced:
         """Announce an effect, or return its outcome if it has happened.
 
         Raises UnfinishedSideEffectError if the outcome is unknown, unless `repeatable`, and
         TaskCancelledError if another worker has the task."""
         key, begun = call.identity, self._history.unfinished_effects
-        announced = Announced(call, 0 if key in begun else self._journal.writes + 1)
+        announced = Announced(call, 0 if key in begun else self._journal.writes + 1, input=given)
         begun.add(key)
         try:
-            item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable)
+            data = b"" if given is None else given.stored
+            item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable, input=data)
             (_, entry), known = await self._write(item)
         except CoordError as error:
             if error.metadata.get("field") == "hedged":
@@ -97,6 +108,7 @@ class Effects:
         """Return the items that record an outcome. The effect's entry keeps the number of its
         announcement, so a note marks the end if other entries have come in between."""
         end = JournalWrite(JournalState.EFFECT_DONE, slot.key, outcome)
+        end = self._journal.inputs.attach(end, announced.input)
         return [end] if announced.writes == self._journal.writes else [self.position(slot), end]
 
     @staticmethod

@@ -20,6 +20,7 @@ from agentnode.base.ports import (
 )
 from agentnode.base.quota import is_cluster_full, pause_for_room
 from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.replay.inputs.recorder import Recorder
 from agentnode.replay.slots import Recorded
 from coord.client.journal_types import split_key
 
@@ -60,6 +61,7 @@ class Journal:
         self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
         self.length_read = self._position = self.inherited
         self.writes = 0  # how many were asked for
+        self.inputs = Recorder()
 
     def write_through(self, api: JournalApi) -> None:
         """Use a wrapper of the journal's API from now on."""
@@ -74,7 +76,9 @@ class Journal:
         entries: list[JournalEntry] = []
         while len(entries) < missing and (page := await self._read(len(entries), False)):
             entries += page
-        return [*entries[:missing], *left.journal]
+        entries = [*entries[:missing], *left.journal]
+        self.inputs.inherit(entries)
+        return entries
 
     async def new_signals(self) -> list[JournalEntry]:
         """Return the signals that have arrived since the last read, without their values."""
@@ -126,6 +130,8 @@ class Journal:
             self._lock.release()
         if refusal is not None:
             raise _meaning(refusal)
+        if item.input:
+            self.inputs.written(item, known)
         return known
 
     async def write_in_order(self, *items: JournalWrite) -> Written:
@@ -184,7 +190,9 @@ class Journal:
         batch: list[tuple[Sequence[JournalWrite], OnWritten]] = []
         size = 0
         while self._queue and len(batch) < _BATCH_ITEMS:
-            size += sum(len(one.outcome) + len(one.key) for one in self._queue[0][0])
+            size += sum(
+                len(one.outcome) + len(one.key) + len(one.input) for one in self._queue[0][0]
+            )
             if batch and size > _BATCH_BYTES:
                 break
             batch.append(self._queue.popleft())
@@ -208,6 +216,7 @@ class Journal:
 
     def place(self, item: JournalWrite, known: JournalEntry | None) -> Written:
         """Give the next position to an item that has just been written."""
+        self.inputs.written(item, known)
         if known is not None:
             return Written(Recorded(self.next_position(), known), True)
         claim, (key, hint) = self._held.claim, split_key(item.key)

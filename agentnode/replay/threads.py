@@ -15,6 +15,7 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
+from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
@@ -33,6 +34,7 @@ class BlockingCall:
         self._origin = origin
         self._on_loop = on_loop
         self._slot: Slot
+        self._input: Captured | None = None  # of a step that runs
 
     def step(self) -> Any:
         """Return the outcome of a step."""
@@ -115,6 +117,8 @@ class BlockingCall:
         return value
 
     def _run_step(self) -> tuple[bytes, Any]:
+        inputs = self._run.journal.inputs
+        self._input = inputs.capture(self._call)
         try:
             value = self._invoke()
         except Exception as error:
@@ -122,7 +126,8 @@ class BlockingCall:
             raise
         self._run.check_arguments(self._call, self._origin)
         outcome, value = self._call.round_trip(self._refuse_coroutine(value))
-        counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
+        item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
+        counts = self._record(inputs.attach(item, self._input))
         return counts, value if counts == outcome else self._call.decode(counts)
 
     def _run_command(
@@ -146,7 +151,8 @@ class BlockingCall:
     def _run_effect(self, repeatable: bool) -> tuple[bytes, Any]:
         effects = self._run.effects
         try:
-            announced = self._on_loop(effects.begin(self._call, repeatable=repeatable))
+            given = effects.capture(self._call)
+            announced = self._on_loop(effects.begin(self._call, given, repeatable=repeatable))
             if isinstance(announced, bytes):
                 return announced, self._call.decode(announced)
             value = self._act(announced)
@@ -185,7 +191,7 @@ class BlockingCall:
         run = self._run
         if isinstance(error, TaskCancelledError) or not run.is_recording:
             return
-        item = run.exception(self._slot, error)
+        item = run.journal.inputs.attach(run.exception(self._slot, error), self._input)
         try:
             self._on_loop(self._note(item))
         except Exception as refusal:

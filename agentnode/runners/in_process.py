@@ -15,6 +15,7 @@ import json
 import os
 import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 from agentnode.base.held import HeldTask
@@ -43,6 +44,7 @@ from agentnode.handler.registry import Handler, MailboxHandler, PutSchedule, Reg
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
 from agentnode.replay.branches import HANDLER_THREAD
+from agentnode.replay.inputs.recorder import INPUTS_LEVEL
 from agentnode.replay.run import Run
 from agentnode.runners.fingerprint import fingerprint_of
 from agentnode.runners.leftovers import warn_of_leftovers
@@ -179,7 +181,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     process, own_task = os.getpid(), asyncio.current_task()
     assert own_task is not None
     held.on_cancel(own_task.cancel)
-    run = Run(held, services, handler.source)
+    run = _new_run(handler, held, services)
     outcome: Outcome
     around = None
     try:
@@ -201,6 +203,14 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     finally:
         _end_a_fork(process)
     return await _finish(run, outcome if around is None else await around.exit(outcome))
+
+
+def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
+    run = Run(held, services, handler.source)
+    if handler.record_inputs and held.claim.feature_level >= INPUTS_LEVEL:
+        warn = partial(services.warnings.warn, held, "inputs")
+        run.journal.inputs.enable(handler.record_inputs, warn)
+    return run
 
 
 async def _finish(run: Run, outcome: Outcome) -> Outcome:
@@ -230,7 +240,7 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
 
 
 async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
-    run = Run(held, services, handler.source)
+    run = _new_run(handler, held, services)
     try:
         await run.load(durable_output=handler.durable_output)
         given = await _input(handler, run)

@@ -78,7 +78,11 @@ def claim_from_json(fields: dict[str, Any]) -> ClaimedTask:
 def entry_to_json(entry: JournalEntry | None) -> dict[str, Any] | None:
     if entry is None:
         return None
-    return {**entry._asdict(), "outcome": bytes_to_json(entry.outcome)}
+    return {
+        **entry._asdict(),
+        "outcome": bytes_to_json(entry.outcome),
+        "input": bytes_to_json(entry.input),
+    }
 
 
 def entry_from_json(fields: dict[str, Any] | None) -> JournalEntry | None:
@@ -90,12 +94,17 @@ def entries_from_json(entries: list[dict[str, Any]]) -> list[JournalEntry]:
 
 
 def write_to_json(item: JournalWrite) -> dict[str, Any]:
-    return {**item._asdict(), "outcome": bytes_to_json(item.outcome)}
+    return {
+        **item._asdict(),
+        "outcome": bytes_to_json(item.outcome),
+        "input": bytes_to_json(item.input),
+    }
 
 
 def write_from_json(fields: dict[str, Any]) -> JournalWrite:
     state, outcome = JournalState(fields["state"]), bytes_from_json(fields["outcome"]) or b""
-    return JournalWrite(**{**fields, "state": state, "outcome": outcome})
+    given = bytes_from_json(fields["input"]) or b""
+    return JournalWrite(**{**fields, "state": state, "outcome": outcome, "input": given})
 
 
 def written_to_json(result: JournalResult) -> list[Any]:
@@ -108,7 +117,8 @@ def written_from_json(fields: list[Any]) -> JournalResult:
 
 def _entry(fields: dict[str, Any]) -> JournalEntry:
     state, outcome = JournalState(fields["state"]), bytes_from_json(fields["outcome"]) or b""
-    return JournalEntry(**{**fields, "state": state, "outcome": outcome})
+    given = bytes_from_json(fields["input"]) or b""
+    return JournalEntry(**{**fields, "state": state, "outcome": outcome, "input": given})
 
 
 def _handover_to_json(left: Handover) -> dict[str, Any]:

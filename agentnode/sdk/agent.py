@@ -13,6 +13,7 @@ from agentnode.base.durations import Duration
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
+from agentnode.replay.inputs.capture import checked_setting
 from agentnode.sdk.budgets import WorkflowBudget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.declaring import declaration_of
@@ -57,6 +58,10 @@ class Agent:
 
     `middleware` lists generator functions that run around submits, attempts, steps and effects,
     outermost first; see docs/guides/middleware.md.
+
+    With `record_inputs`, steps and effects also record their arguments, with secret types masked.
+    To redact more, pass a function that takes a step's name and its arguments as a dict, and
+    returns what to record; see docs/guides/history.md.
     """
 
     def __init__(
@@ -66,9 +71,11 @@ class Agent:
         version: str | None = "",
         on_change: Literal["park", "rerun"] = "park",
         middleware: Iterable[Middleware] = (),
+        record_inputs: bool | Callable[[str, dict[str, Any]], dict[str, Any] | None] = False,
     ) -> None:
         self.registry = Registry(version=version, on_change=on_change)
         self.registry._middleware = checked_middleware(middleware)
+        self.registry._record_inputs = checked_setting(record_inputs)
         self._queue = queue
         self._connections = Connections()
 

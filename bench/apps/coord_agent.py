@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 
 from agentnode import Agent, Context
@@ -10,7 +11,8 @@ from bench.apps.agent_work import QUEUE, STEPS, think
 
 LINGER_S = 3.0
 
-agent = Agent()
+# The SDK of another checkout may lack the option.
+agent = Agent(record_inputs=True) if os.environ.get("BENCH_RECORD_INPUTS") else Agent()
 
 
 @agent.task(queue=QUEUE)

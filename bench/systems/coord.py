@@ -197,3 +197,17 @@ class CoordSystem(System):
     def agent_worker_counts(self, slots: int, cores: int) -> range:
         fewest = -(-slots // self.max_worker_slots)
         return range(fewest, fewest + cores + 1)
+
+
+class RecordingSystem(CoordSystem):
+    """coord, with agents that record the inputs of their steps."""
+
+    @property
+    def label(self) -> str:
+        return f"{super().label} with inputs"
+
+    def another(self) -> RecordingSystem:
+        return RecordingSystem(self.nodes, self.settings)
+
+    def client_environment(self) -> dict[str, str]:
+        return {**super().client_environment(), "BENCH_RECORD_INPUTS": "1"}

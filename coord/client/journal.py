@@ -160,6 +160,8 @@ class Journal:
                 repeatable=item.repeatable,
                 charges=None if item.charges is None else charges_message(item.charges),
             )
+            if item.input or item.duration_ms:
+                message.input, message.duration_ms = item.input, item.duration_ms
             size += size_of(message)  # before the outcome is set, because measuring copies it
             if item.outcome:
                 message.outcome = item.outcome

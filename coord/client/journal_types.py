@@ -63,7 +63,10 @@ class JournalEntry(NamedTuple):
     """An entry in a task's journal: a step, side effect, wait or signal. `number` is its position,
     starting at 1. `outcome_bytes` is the size of the outcome, even if the outcome was omitted.
     `signal` is the name of the related signal. Workers use `hint` to distinguish calls with the
-    same key. `detail` is what a command has recorded besides the outcome, as JSON."""
+    same key. `detail` is what a command has recorded besides the outcome, as JSON.
+
+    If the agent records inputs, `input` has the encoded arguments unless the outcome was omitted,
+    `input_bytes` is their size, and `duration_ms` is how long the call ran."""
 
     number: int
     state: JournalState
@@ -77,6 +80,9 @@ class JournalEntry(NamedTuple):
     signal: str = ""
     hint: str = ""
     detail: str = ""
+    input: bytes = b""
+    input_bytes: int = 0
+    duration_ms: int = 0
 
     @property
     def stored_key(self) -> str:
@@ -110,6 +116,8 @@ class JournalWrite(NamedTuple):
     outcome: bytes = b""
     repeatable: bool = False
     charges: Charges | None = None  # reported with the entry, as in `Limits.charge`
+    input: bytes = b""  # see `JournalEntry`
+    duration_ms: int = 0
 
 
 class JournalCall(NamedTuple):

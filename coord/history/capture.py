@@ -261,7 +261,7 @@ class Capture:
     def _steps_of(self, serial: int) -> list[tuple[Any, ...]]:
         return [
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal)
-            + ((e.detail,) if e.detail and e.is_discarded else ())
+            + ((e.detail, e.input, e.duration_ms) if e.input else (e.detail,) if e.detail else ())
             for e in self._journal.entries.of(serial)
         ]
 

@@ -18,7 +18,8 @@ from weakref import WeakKeyDictionary
 import pydantic_core
 
 from agentnode import AsyncTaskContext, PermanentError, TaskContext, current_context
-from agentnode.handler.adapters import recorded_steps
+from agentnode.handler.adapters import Describe, recorded_steps, with_input
+from coord.client.runs.inputs import bare_name
 
 _MAX_NAME_CHARS: Final = 200  # a key has at most 1,024 bytes
 _MAX_CHUNK_CHARS: Final = 8_192  # a chunk of output has at most 64 KiB
@@ -84,15 +85,26 @@ class AgentSteps:
             if label == own or label.startswith(f"{own}[")
         )
 
-    async def step(self, key: str, body: Callable[[], Awaitable[Any]]) -> Any:
-        """Run `body`, which returns JSON data, or return its recorded outcome."""
+    async def step(
+        self, key: str, body: Callable[[], Awaitable[Any]], describe: Describe | None = None
+    ) -> Any:
+        """Run `body`, which returns JSON data, or return its recorded outcome. `describe` returns
+        the step's input, if the agent records inputs."""
         # The lambda hides the return annotation of `body`, and makes the key the name of the span.
-        return await self.ctx.step(lambda: body(), key=key)  # noqa: PLW0108
+        function: Callable[[], Any] = lambda: body()  # noqa: E731, PLW0108
+        if describe is not None:
+            function = with_input(function, bare_name(key), describe)
+        return await self.ctx.step(function, key=key)
 
     def emit(self, text: str) -> None:
         """Stream text of any length to the task's readers."""
         for start in range(0, len(text), _MAX_CHUNK_CHARS):
             self.ctx.emit(text[start : start + _MAX_CHUNK_CHARS])
+
+
+def model_settings(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings to record. Extra headers and the like may carry credentials."""
+    return {k: one for k, one in given.items() if one is not None and not k.startswith("extra_")}
 
 
 def _label(name: str, call_id: str) -> str:

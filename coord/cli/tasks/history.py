@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from enum import StrEnum
 from typing import Annotated, Any
 
 import typer
@@ -13,20 +12,27 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.history_export import export
+from coord.cli.tasks.history_filters import (
+    ByError,
+    ByKind,
+    ByLabel,
+    ByParent,
+    ByQueue,
+    BySince,
+    ByState,
+    ByType,
+    ByUntil,
+    ByWorkflow,
+    Kind,
+    checked_states,
+)
 from coord.cli.tasks.history_views import RUN_ROW, note_gaps, run_row, show_run
 from coord.client import HistoryStatus
 from coord.durations import period_text
 from coord.terminal.options import whole
 
 app = group("history", "Finished tasks and workflows: search, inspect and erase.")
-
-_STATES = ("completed", "dead", "cancelled", "failed", "timed_out")
-
-
-class Kind(StrEnum):
-    TASK = "task"
-    WORKFLOW = "workflow"
-
 
 KindOfId = Annotated[
     Kind | None,
@@ -37,53 +43,16 @@ KindOfId = Annotated[
 @remote(app, "list")
 async def list_runs(
     cli: Remote,
-    queue: Annotated[
-        str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
-    ] = "",
-    type_: Annotated[
-        str, typer.Option("--type", metavar="TYPE", help="Filter by task type or workflow name.")
-    ] = "",
-    state: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--state", metavar="STATE", help=f"Filter by state; repeatable: {', '.join(_STATES)}."
-        ),
-    ] = None,
-    label: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--label", metavar="KEY=VALUE", help="Filter by label or attribute; repeatable."
-        ),
-    ] = None,
-    error: Annotated[
-        str,
-        typer.Option(
-            "--error", metavar="TEXT", help="Filter by text in any attempt's error, in any case."
-        ),
-    ] = "",
-    since: Annotated[
-        str,
-        typer.Option(
-            "--since",
-            metavar="TIME",
-            help="Only runs that finished since then: an age such as 2h, or 2026-01-31T18:00Z.",
-        ),
-    ] = "",
-    until: Annotated[
-        str, typer.Option("--until", metavar="TIME", help="Only runs that finished before then.")
-    ] = "",
-    kind: Annotated[
-        Kind | None, typer.Option(help="Only tasks or only workflows.", show_default=False)
-    ] = None,
-    workflow_id: Annotated[
-        str,
-        typer.Option(
-            "--workflow", metavar="ID", help="Only this workflow, its tasks and children."
-        ),
-    ] = "",
-    parent: Annotated[
-        str, typer.Option("--parent", metavar="TASK", help="Only runs that this task submitted.")
-    ] = "",
+    queue: ByQueue = "",
+    type_: ByType = "",
+    state: ByState = None,
+    label: ByLabel = None,
+    error: ByError = "",
+    since: BySince = "",
+    until: ByUntil = "",
+    kind: ByKind = None,
+    workflow_id: ByWorkflow = "",
+    parent: ByParent = "",
     limit: Annotated[
         int, whole("--limit", low=1, high=100_000, help="Maximum number of results.")
     ] = 100,
@@ -101,9 +70,7 @@ async def list_runs(
     max_stale_ms: AtMost = None,
 ) -> None:
     """Search finished tasks and workflows, newest first."""
-    for name in state or ():
-        if name not in _STATES:
-            raise CommandError(f"--state must be one of {', '.join(_STATES)}, not {name!r}", USAGE)
+    states = checked_states(state)
     allowed, labels = staleness(stale, max_stale_ms), pairs(label or (), "--label")
     since_ms, until_ms = bound_ms(since or None, "--since"), bound_ms(until or None, "--until")
     async with cli.client() as client:
@@ -111,7 +78,7 @@ async def list_runs(
             kind=kind or "",
             queue=queue,
             type=type_,
-            states=state or (),
+            states=states,
             labels=labels,
             error=error,
             since_unix_ms=since_ms,
@@ -147,6 +114,9 @@ async def get(
 ) -> None:
     """Show a finished run with its input, result, attempts and steps, or nodes and events."""
     await show_run(cli, run_id, kind or "", staleness(stale, max_stale_ms), omit_values=omit_values)
+
+
+remote(app, "export")(export)
 
 
 @remote(app, "status")

@@ -13,7 +13,7 @@ from coord.cli.exits import REFUSED, CommandError, explain
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import age_json, show_age
-from coord.cli.tasks.journal import ENTRY_ROW, entry_json, entry_row
+from coord.cli.tasks.journal import entry_json, entry_row, entry_table
 from coord.cli.tasks.views import moment, pairs_text
 from coord.cli.workflows.views import (
     EVENT_ROW,
@@ -33,6 +33,7 @@ from coord.client import (
     RunDetails,
     Stale,
 )
+from coord.client.runs.inputs import StepInputs
 from coord.terminal.text import duration, gist
 
 FromHistory = Annotated[
@@ -120,11 +121,12 @@ def _details_json(found: RunDetails) -> dict[str, Any]:
     if found.workflow is not None:
         events = [event_json(event) for event in found.events]
         return whole_json(found.workflow) | shown | {"events": events}
+    inputs = StepInputs(found.steps)
     return shown | {
         "idempotency_key": found.idempotency_key,
         "charges": dict(found.charges),
         "attempts": [asdict(attempt) for attempt in found.attempts],
-        "steps": [entry_json(step) for step in found.steps],
+        "steps": [entry_json(step, inputs.of(step.number)) for step in found.steps],
     }
 
 
@@ -150,9 +152,10 @@ def _print_details(cli: Remote, found: RunDetails) -> None:
         }
     )
     nodes = () if workflow is None else (*workflow.nodes, *workflow.handlers)
+    inputs = StepInputs(found.steps)
     for columns, rows in (
         (_ATTEMPT_ROW, [_attempt_row(attempt) for attempt in found.attempts]),
-        (ENTRY_ROW, [entry_row(step) for step in found.steps]),
+        entry_table([entry_row(step, inputs.of(step.number)) for step in found.steps]),
         (NODE_ROW, [node_row(node) for node in nodes]),
         (EVENT_ROW, [event_row(event) for event in found.events]),
     ):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 import typer
@@ -20,7 +21,10 @@ from coord.client.journal_types import (
     summary_of,
 )
 from coord.client.paging import PAGE_ROWS
+from coord.client.runs.inputs import StepInput, StepInputs
 from coord.terminal.text import gist
+
+_Row = tuple[object, ...]
 
 _WORDS: Final = {
     JournalState.STEP: ("step", "done"),
@@ -42,6 +46,7 @@ ENTRY_ROW: Final = (
     Column("attempt", rank=1),
     Column("worker", rank=3, wraps=True),
     Column("written", rank=5),
+    Column("input", rank=2, wraps=True),
     Column("outcome", rank=2, wraps=True),
 )
 
@@ -58,6 +63,7 @@ async def journal(
     allowed = staleness(stale, max_stale_ms)
     shown: list[Any] = []
     show = entry_json if cli.out.is_json else entry_row
+    inputs = StepInputs()
     async with cli.client() as client:
         # Each page has its own timeout, and a table keeps only one line of each outcome.
         while page := await client.journal.read(
@@ -67,15 +73,23 @@ async def journal(
             omit_large=not cli.out.is_json,
             stale=allowed,
         ):
-            shown += map(show, page)
+            inputs.add(page)
+            shown += [show(entry, inputs.of(entry.number)) for entry in page]
     if cli.out.is_json:
         cli.out.json({"task_id": task_id, "entries": shown, **age_json(allowed)})
     else:
-        cli.out.table(ENTRY_ROW, shown, "the journal is empty")
+        cli.out.table(*entry_table(shown), "the journal is empty")
     show_age(allowed)
 
 
-def entry_json(entry: JournalEntry) -> dict[str, Any]:
+def entry_table(rows: Sequence[_Row]) -> tuple[Sequence[Column | str], Sequence[_Row]]:
+    """Return the columns and rows to show. Inputs have a column only if there are any."""
+    if any(row[-2] for row in rows):
+        return ENTRY_ROW, rows
+    return (*ENTRY_ROW[:-2], ENTRY_ROW[-1]), [(*row[:-2], row[-1]) for row in rows]
+
+
+def entry_json(entry: JournalEntry, given: StepInput | None = None) -> dict[str, Any]:
     kind, state = _words(entry)
     return {
         "number": entry.number,
@@ -88,10 +102,12 @@ def entry_json(entry: JournalEntry) -> dict[str, Any]:
         "worker": entry.worker,
         "fencing_token": entry.fencing_token,
         "written_unix_ms": entry.written_unix_ms,
+        **({"duration_ms": entry.duration_ms} if entry.duration_ms else {}),
+        **({} if given is None else {"input": given.value, "input_problem": given.problem}),
     }
 
 
-def entry_row(entry: JournalEntry) -> tuple[object, ...]:
+def entry_row(entry: JournalEntry, given: StepInput | None = None) -> _Row:
     words, outcome = _described(entry)
     return (
         entry.number,
@@ -101,8 +117,15 @@ def entry_row(entry: JournalEntry) -> tuple[object, ...]:
         entry.attempt,
         entry.worker,
         moment(entry.written_unix_ms),
+        "" if given is None else gist(_input_text(given)),
         gist(outcome),
     )
+
+
+def _input_text(given: StepInput) -> str:
+    if given.problem:
+        return f"(not recorded: {given.problem})"
+    return json.dumps(given.value, ensure_ascii=False)
 
 
 def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:

@@ -236,6 +236,9 @@ def journal_entry(entry: journal_pb2.JournalEntry) -> JournalEntry:
         entry.signal,
         hint,
         entry.detail,
+        entry.input,
+        entry.input_bytes,
+        entry.duration_ms,
     )
 
 

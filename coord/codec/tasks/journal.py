@@ -18,9 +18,11 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.values import size_of
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
 from coord.core.journal.forking import ForkTask
+from coord.core.journal.inputs import NO_SPACE
 from coord.core.journal.queries import entry_of
 from coord.core.journal.resolving import ResolveTask
 from coord.core.journal.sealing import ENTRIES_AT_ONCE, SEALING_LEVEL, SealJournals
+from coord.core.journal.state import EntryState
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.records import serial_of
@@ -55,6 +57,8 @@ def _write(m: pb.WriteJournalRequest) -> WriteJournal:
                 item.outcome,
                 item.repeatable,
                 charges_in(item.charges) if item.HasField("charges") else None,
+                item.input,
+                item.duration_ms,
             )
             for item in m.items
         ]
@@ -67,14 +71,14 @@ def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Me
     for item, (number, known, rejected) in zip(command.items, reply.items, strict=True):
         if rejected is not None:
             add(error=item_error(rejected))
-        elif not known:
+        elif not known and not (item.duration_ms and _lost_its_input(item, number, lookup)):
             add()
         else:
             entry = entry_of(lookup.state, serial_of(item.task_id), number)
             if entry is None:  # the request was repeated long after it
                 add(error=item_error(task_not_found(item.task_id)))
                 continue
-            size = size_of(entry.outcome)
+            size = size_of(entry.outcome) + size_of(entry.input)
             fits = size <= room or room == _MAX_OUTCOMES_BYTES
             try:
                 add(known=entry_message(number, entry, lookup.read, omit_outcome=not fits))
@@ -82,6 +86,14 @@ def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Me
                 add(known=entry_message(number, entry, lookup.read, omit_outcome=True))
             room -= size if fits else 0
     return message
+
+
+def _lost_its_input(item: JournalItem, number: int, lookup: Lookup) -> bool:
+    """The worker must learn of this, or its next inputs would build on the missing one."""
+    entry = entry_of(lookup.state, serial_of(item.task_id), number)
+    if entry is None or entry.input != NO_SPACE:
+        return False
+    return entry.key == item.key and entry.state != EntryState.BEGUN
 
 
 def _forked(command: ForkTask, reply: Submitted, lookup: Lookup) -> Message:

@@ -18,11 +18,11 @@ MAX_HANDOVERS_BYTES: Final = 524_288
 
 
 def entry_message(
-    number: int, entry: Entry, read: Read, *, omit_outcome: bool = False
+    number: int, entry: Entry, read: Read, *, omit_outcome: bool = False, keep_input: bool = False
 ) -> pb.JournalEntry:
     """Return an entry as a message."""
     state: Any = entry.state
-    return pb.JournalEntry(
+    message = pb.JournalEntry(
         number=number,
         state=state,
         key=entry.key,
@@ -35,6 +35,11 @@ def entry_message(
         signal=entry.signal,
         detail=entry.detail,
     )
+    if entry.input:
+        message.input_bytes, message.duration_ms = size_of(entry.input), entry.duration_ms
+        if keep_input or not omit_outcome:
+            message.input = read(entry.input)
+    return message
 
 
 def call_in(request: Any) -> JournalCall | None:

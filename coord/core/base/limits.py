@@ -57,6 +57,8 @@ class Limits:
     max_journal_bytes: int = 16_777_216  # per task; effect outcomes may use the same amount again
     max_journal_plain_bytes: int = 1_073_741_824  # with its values on disk, which a replay loads
     max_journal_key_bytes: int = 1_024
+    max_step_input_bytes: int = 524_288  # compressed; a larger input is not recorded
+    max_journal_input_bytes: int = 16_777_216  # per task; further inputs are not recorded
     max_unread_signals: int = 1_000  # per task
     max_waited_signals: int = 16  # signal names per wait
     # ---- identity (level 5)

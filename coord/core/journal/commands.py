@@ -39,8 +39,10 @@ from coord.core.domain import (
 from coord.core.journal import legacy, resolving, sealing
 from coord.core.journal.calls import Recorded
 from coord.core.journal.forking import FORK, SENTENCES
+from coord.core.journal.inputs import INPUTS_LEVEL, drop_input, hold_input
 from coord.core.journal.invariants import check, check_step, mark
 from coord.core.journal.queries import unsealing_us
+from coord.core.journal.rebuilding import rebuild
 from coord.core.journal.state import (
     ENTRY_US,
     Entry,
@@ -54,7 +56,6 @@ from coord.core.journal.state import (
     entries_of,
     has_left_journals,
     make_tables,
-    rebuild,
     remove_left_journals,
     set_outcome,
     tables_size,
@@ -106,6 +107,8 @@ class JournalItem:
     outcome: Value = b""
     repeatable: bool = False
     report: Charges | None = None  # it counts whether or not the entry is written
+    input: bytes = b""
+    duration_ms: int = 0
 
 
 @dataclass(slots=True)
@@ -218,6 +221,8 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         entry = tables.entries.edit((task.serial, number))
         entry.token, entry.attempt, entry.worker = task.token, task.attempt, lease.worker
         entry.state, entry.wall_ms = _BEGUN, ctx.wall_ms
+        drop_input(ctx, tables.tasks, task, entry.input)
+        entry.input, entry.duration_ms = hold_input(ctx, tables.tasks, task, item.input), 0
         tables.journals.edit(task.serial).open.add(number)
     task.mod_revision = ctx.next_revision()
     if lease.progress_due_at_ms:
@@ -232,7 +237,10 @@ def _may_begin_again(entry: Entry, item: JournalItem) -> bool:
 
 def _entry_by(ctx: Context, task: Task, lease: Lease, item: JournalItem) -> Entry:
     token, attempt, worker = task.token, task.attempt, lease.worker
-    return Entry(item.key, item.state, item.outcome, token, attempt, worker, ctx.wall_ms)
+    entry = Entry(item.key, item.state, item.outcome, token, attempt, worker, ctx.wall_ms)
+    if item.input:
+        entry.input, entry.duration_ms = item.input, item.duration_ms
+    return entry
 
 
 def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
@@ -258,6 +266,7 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
         return Written(0, False, full)
     entry = tables.entries.edit((serial, number))
     entry.state, entry.wall_ms = item.state, ctx.wall_ms
+    entry.duration_ms = item.duration_ms if entry.input else 0
     tables.journals.edit(serial).open.remove(number)
     set_outcome(ctx, tables, task, entry, item.outcome)
     ctx.next_revision()
@@ -290,7 +299,11 @@ WRITE: Final = CommandSpec(
     grows=_adds,
     continues=under_way,
     legacy_digest=legacy.write_digest,
-    trims=(Trim(CHARGES_LEVEL, legacy.without_charges), compression_trim("items", "outcome")),
+    trims=(
+        Trim(CHARGES_LEVEL, legacy.without_charges),
+        compression_trim("items", "outcome"),
+        Trim(INPUTS_LEVEL, legacy.without_inputs, optional=True),
+    ),
 )
 
 JOURNAL: Final = Domain(

@@ -6,7 +6,7 @@ from typing import Final
 from zlib import crc32
 
 from coord.core.base.invariants import invariant
-from coord.core.base.values import Ref, crc_of
+from coord.core.base.values import Ref, crc_of, size_of
 from coord.core.journal.packing import header_of
 from coord.core.journal.state import (
     RESTART_KEY,
@@ -19,6 +19,7 @@ from coord.core.journal.state import (
     saved_bytes,
 )
 from coord.core.state import State
+from coord.core.tasks.input_sizes import InputSizes
 
 
 def check(state: State) -> None:
@@ -28,6 +29,7 @@ def check(state: State) -> None:
     for (serial, number), entry in tables.entries.items():
         found.setdefault(serial, []).append((number, entry))
     _check_sealed(tables)
+    _check_inputs(state, found)
     left = 0
     for serial, entries in found.items():
         size = sum(entry.size for _, entry in entries)
@@ -37,7 +39,8 @@ def check(state: State) -> None:
             invariant(serial in state.task_tables.left_journals, "a journal has its task", serial)
             continue
         invariant(task.journal_size == size, "bytes of a journal", (task.task_id, size))
-        sizes = [entry.outcome.size for _, entry in entries if isinstance(entry.outcome, Ref)]
+        values = [value for _, entry in entries for value in (entry.outcome, entry.input)]
+        sizes = [value.size for value in values if isinstance(value, Ref)]
         counted = (task.journal_refs, task.journal_ref_bytes) == (len(sizes), sum(sizes))
         invariant(counted, "references of a journal", (task.task_id, task.journal_refs))
         saved = sum([saved_bytes(state.limits, entry.outcome) for _, entry in entries])
@@ -51,6 +54,23 @@ def check(state: State) -> None:
     if state.level < 4:
         new = any(task.last_attempt is not None for task in state.tasks.values())
         invariant(not found and not new, "journals and handovers came with level 4", len(found))
+
+
+def _check_inputs(state: State, found: dict[int, list[tuple[int, Entry]]]) -> None:
+    wanted = InputSizes()
+    for serial, entries in found.items():
+        size, task = sum([size_of(entry.input) for _, entry in entries]), state.tasks.get(serial)
+        if task is None:
+            wanted.total += size
+        elif size:
+            wanted.add(serial, task.queue, size)
+    counted = _totals_of(state.task_tables.input_sizes)
+    invariant(counted == _totals_of(wanted), "bytes of inputs", counted)
+
+
+def _totals_of(sizes: InputSizes) -> tuple[object, ...]:
+    tasks, queues = dict(sizes.by_task.items()), dict(sizes.by_queue.items())
+    return sizes.total, tasks, queues, dict(sizes.by_namespace.items())
 
 
 def _check_sealed(tables: JournalTables) -> None:

@@ -14,6 +14,11 @@ def write_digest(crc: int, command: Any) -> int:
     return crc
 
 
+def without_inputs(command: Any) -> None:
+    for item in command.items:
+        item.input, item.duration_ms = b"", 0
+
+
 def without_charges(command: Any) -> None:
     for item in command.items:
         item.report = None

@@ -10,21 +10,26 @@ share in memory. The *body* has these fields for each entry, with numbers as var
    its outcome plus one (0: the next reference).
 4. The bytes of these three.
 
+If any entry has an input, the body continues with each entry's duration, the length of its input
+plus one (0: the next reference), and the input's bytes.
+
 Snapshots and state digests cover the patterns and the body, so their encoding must never change."""
 
 from __future__ import annotations
 
 import json
 import struct
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Final
 
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError
-from coord.core.base.values import Ref, Value
+from coord.core.base.values import Ref, Value, size_of
 from coord.records import NamedTuple
 
 _FORMAT: Final = 2
-_HEADER: Final = struct.Struct(">HIHQ")
+_WITH_INPUTS: Final = 3
+_HEADER: Final = struct.Struct(">HIHQI")
 _REF: Final = struct.Struct(">32sII")
 _HINT: Final = "\x1f"
 _DIGEST_DIGITS: Final = 16
@@ -38,6 +43,9 @@ _ROW_BYTES: Final = 200
 
 Fields = tuple[str, int, Value, int, int, str, int, str, str]
 """The fields of an `Entry`, in order."""
+
+Input = tuple[Value, int]
+"""Its remaining fields: the input and the duration."""
 
 
 class Packed:
@@ -57,6 +65,7 @@ class Header(NamedTuple):
     size: int
     refs: int
     referenced_bytes: int
+    input_bytes: int
 
     @property
     def saved_bytes(self) -> int:
@@ -69,7 +78,7 @@ def header_of(packed: Packed) -> Header:
     return Header(*_HEADER.unpack_from(packed.data))
 
 
-def pack(entries: list[Fields], size: int) -> Packed:
+def pack(entries: list[Fields], size: int, inputs: Sequence[Input] = ()) -> Packed:
     """Return the packed form."""
     patterns: dict[tuple[int, str | None, str], int] = {}
     refs: list[Ref] = []
@@ -90,19 +99,33 @@ def pack(entries: list[Fields], size: int) -> Packed:
         _write_varints(body, [pattern, max(doubled, ~doubled), len(name), len(extras), length])
         body += name + extras + inline
         previous, previous_ms = rest, wall_ms
+    input_bytes = sum([size_of(given) for given, _ in inputs])
+    if input_bytes:
+        for given, duration_ms in inputs:
+            if isinstance(given, Ref):
+                refs.append(given)
+                _write_varints(body, [duration_ms, 0])
+            else:
+                _write_varints(body, [duration_ms, len(given) + 1])
+                body += given
     text = _JSON.encode(list(patterns)).encode()
-    return Packed(text, _joined(len(entries), size, refs, bytes(body)))
+    return Packed(text, _joined(len(entries), size, refs, bytes(body), input_bytes))
 
 
 def unpack(packed: Packed) -> list[Fields]:
     """Return the entries that were packed."""
-    _, refs, body = _split(packed)
+    return unpack_with_inputs(packed)[0]
+
+
+def unpack_with_inputs(packed: Packed) -> tuple[list[Fields], list[Input]]:
+    """Return the entries, and the input of each unless none has one."""
+    header, refs, body = _split(packed)
     refs.reverse()
     patterns = json.loads(packed.patterns.decode())
     entries: list[Fields] = []
     token = attempt = wall_ms = at = 0
     worker = signal = detail = ""
-    while at < len(body):
+    for _ in range(header.length):
         (pattern, zigzag, name_bytes, extra_bytes, length), at = _read_varints(body, at, 5)
         state, prefix, hint = patterns[pattern]
         wall_ms += (~zigzag if zigzag & 1 else zigzag) // 2
@@ -117,21 +140,30 @@ def unpack(packed: Packed) -> list[Fields]:
         else:
             outcome = refs.pop()
         entries.append((key, state, outcome, token, attempt, worker, wall_ms, signal, detail))
-    return entries
+    inputs: list[Input] = []
+    while at < len(body):
+        (duration_ms, length), at = _read_varints(body, at, 2)
+        inputs.append((body[at : at + length - 1] if length else refs.pop(), duration_ms))
+        at += max(0, length - 1)
+    return entries, inputs
 
 
 def encode_packed(serial: int, packed: Packed) -> Row:
     """Return the row. It lists the references, so that snapshots and backups keep their values."""
     header, refs, body = _split(packed)
-    return (serial, _FORMAT, header.length, header.size, packed.patterns, body, *refs)
+    rest = (header.length, header.size, packed.patterns, body, *refs)
+    if header.input_bytes:
+        return (serial, _WITH_INPUTS, *rest, header.input_bytes)
+    return (serial, _FORMAT, *rest)
 
 
 def decode_packed(row: GivenRow) -> tuple[int, Packed]:
     """Return the serial and the packed journal in a row. Raises SnapshotFormatError."""
-    if row[1] != _FORMAT:
+    if row[1] not in (_FORMAT, _WITH_INPUTS):
         raise SnapshotFormatError(f"unsupported format {row[1]!r} of a sealed journal")
     serial, _, length, size, patterns, body, *refs = row
-    return serial, Packed(patterns, _joined(length, size, refs, body))
+    input_bytes = refs.pop() if row[1] == _WITH_INPUTS else 0
+    return serial, Packed(patterns, _joined(length, size, refs, body, input_bytes))
 
 
 @lru_cache(1_024)
@@ -172,8 +204,8 @@ def _read_varints(body: bytes, at: int, count: int) -> tuple[list[int], int]:
     return numbers, at
 
 
-def _joined(length: int, size: int, refs: list[Ref], body: bytes) -> bytes:
-    header = _HEADER.pack(length, size, len(refs), sum([ref.size for ref in refs]))
+def _joined(length: int, size: int, refs: list[Ref], body: bytes, input_bytes: int) -> bytes:
+    header = _HEADER.pack(length, size, len(refs), sum([ref.size for ref in refs]), input_bytes)
     return b"".join([header, *[_REF.pack(ref.key, ref.size, ref.crc) for ref in refs], body])
 
 

@@ -9,6 +9,7 @@ from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected, stale_token
+from coord.core.base.values import size_of
 from coord.core.journal.state import ENTRY_BYTES, Entry, JournalTables
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import check_holder
@@ -72,7 +73,7 @@ def _newest(
     entries, found = journal_of(state).entries, []
     for number in numbers:
         entry = entries[serial, number]
-        max_bytes -= _ENTRY_BYTES + entry.size - ENTRY_BYTES
+        max_bytes -= _ENTRY_BYTES + entry.size - ENTRY_BYTES + size_of(entry.input)
         if max_bytes < 0:
             break
         found.append(number)

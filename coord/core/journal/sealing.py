@@ -40,7 +40,9 @@ def sealable_entries(tables: JournalTables, serial: int) -> int:
     journal, task = tables.storage.indexes.get(serial), tables.tasks.tasks.get(serial)
     if journal is None or task is None or journal.last > MAX_SEALED_ENTRIES:
         return 0
-    in_memory = task.journal_size - task.journal_ref_bytes
+    in_memory = (
+        task.journal_size + tables.tasks.input_sizes.of_task(serial) - task.journal_ref_bytes
+    )
     return journal.last if in_memory <= journal.last * _MAX_BYTES_PER_ENTRY else 0
 
 
@@ -79,6 +81,9 @@ def _seal(ctx: Context, tables: JournalTables, task: Task, length: int) -> None:
         if isinstance(entry.outcome, bytes) and len(entry.outcome) >= REF_BYTES:
             entry.outcome = ctx.refs.move_to_disk(task.queue[0], entry.outcome)
             count_reference(task, entry.outcome, 1)
+        if isinstance(entry.input, bytes) and len(entry.input) >= REF_BYTES:
+            entry.input = ctx.refs.move_to_disk(task.queue[0], entry.input)
+            count_reference(task, entry.input, 1)
     storage.add_sealed(task.serial, entries, task.journal_size)
     share_fields(task)
     share_sizes(task)

@@ -16,6 +16,7 @@ from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
+from coord.core.journal.inputs import drop_input, hold_input
 from coord.core.journal.packing import (
     Header,
     Packed,
@@ -23,11 +24,11 @@ from coord.core.journal.packing import (
     encode_packed,
     header_of,
     pack,
-    unpack,
+    unpack_with_inputs,
 )
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
-from coord.core.tasks.records import Task, share_sizes
+from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
 from coord.records import NamedTuple, dataclass
 
@@ -78,10 +79,12 @@ class Entry:
     wall_ms: int
     signal: str = ""  # the name of a signal, whose value is the outcome
     detail: str = ""  # see `coord.core.journal.calls`
+    input: Value = b""  # see `coord.core.journal.inputs`
+    duration_ms: int = 0  # only with an input
 
     @property
     def size(self) -> int:
-        """The bytes that it counts for."""
+        """The bytes that it counts for, without its input."""
         return entry_size(self.key, self.outcome, self.signal) + len(self.detail)
 
     @property
@@ -175,6 +178,9 @@ def _encode_entry(at: EntryId, entry: Entry) -> Row:
     """The name of a signal precedes its value and a zero byte, or follows the row if the value is a
     reference or the entry has a detail."""
     outcome, rest = entry.outcome, (entry.token, entry.attempt, entry.worker, entry.wall_ms)
+    if entry.input:
+        more = (entry.signal, entry.detail, entry.input, entry.duration_ms)
+        return (*at, entry.key, entry.state, outcome, *rest, *more)
     if entry.detail:
         return (*at, entry.key, entry.state, outcome, *rest, entry.signal, entry.detail)
     if not entry.signal:
@@ -219,7 +225,10 @@ class Storage:
     def decoded(self, serial: int) -> tuple[Journal, list[Entry]]:
         """Return the index and the entries of a sealed journal, for reading only."""
         if self._decoded is None or self._decoded[0] != serial:
-            journal, entries = Journal(), [Entry(*one) for one in unpack(self.sealed[serial])]
+            fields, inputs = unpack_with_inputs(self.sealed[serial])
+            journal, entries = Journal(), [Entry(*one) for one in fields]
+            for at, (given, duration_ms) in enumerate(inputs):
+                entries[at].input, entries[at].duration_ms = given, duration_ms
             for number, entry in enumerate(entries, 1):
                 journal.count(self._limits, entry)
                 journal.note(number, entry)
@@ -231,7 +240,7 @@ class Storage:
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal, e.detail)
             for e in entries
         ]
-        packed = pack(fields, size)
+        packed = pack(fields, size, [(e.input, e.duration_ms) for e in entries])
         self.sealed.insert(serial, packed)
         self.saved_bytes += header_of(packed).saved_bytes
 
@@ -358,9 +367,10 @@ def make_tables(limits: Limits, parts: Mapping[str, Any]) -> JournalTables:
 
 
 def tables_size(tables: JournalTables) -> int:
-    """Return the size of the journals of purged tasks, minus what sealing saves. All others count
-    toward their tasks, as if they were not sealed."""
-    return tables.tasks.left_journals_size - tables.storage.saved_bytes
+    """Return the size of all inputs and of the journals of purged tasks, minus what sealing saves.
+    All others count toward their tasks, as if they were not sealed."""
+    tasks = tables.tasks
+    return tasks.left_journals_size + tasks.input_sizes.total - tables.storage.saved_bytes
 
 
 def entry_size(key: str, outcome: Value, signal: str = "") -> int:
@@ -443,16 +453,18 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
     number = journal.last + 1
     journal.note(number, entry)
     if journal.approvals:
-        _index_approval(tables, task.serial, journal.approvals, entry)
+        index_approval(tables, task.serial, journal.approvals, entry)
     entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
     journal.count(ctx.limits, entry)
     count_reference(task, entry.outcome, 1)
+    if entry.input:
+        entry.input = hold_input(ctx, tables.tasks, task, entry.input)
     tables.storage.rows.insert((task.serial, number), entry)
     grow_journal(tables.tasks, task, entry.size)
     return number
 
 
-def _index_approval(
+def index_approval(
     tables: JournalTables, serial: int, requests: Mapping[str, int], entry: Entry
 ) -> None:
     """Update `undecided` for a new entry, which may be a request or its decision."""
@@ -491,6 +503,7 @@ def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entr
     entries = [tables.storage.rows.remove((task.serial, at)) for at in range(1, journal.last + 1)]
     for entry in entries:
         ctx.refs.drop(task.queue[0], entry.outcome)
+        drop_input(ctx, tables.tasks, task, entry.input)
     tables.storage.indexes.discard(task.serial)
     _unlist_all(tables, task.serial)
     task.journal_refs = task.journal_ref_bytes = 0
@@ -532,59 +545,19 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
         if serial in tables.storage.sealed:
             header = tables.storage.remove_sealed(serial)
             tasks.left_journals_size -= header.size
+            tasks.input_sizes.total -= header.input_bytes
             ctx.refs.add(OWNERLESS, -header.refs, -header.referenced_bytes)
         ids = list(islice(tables.storage.rows.keys_between((serial, 0), (serial + 1, 0)), left))
         for at in ids:
             entry = tables.storage.rows.remove(at)
             tasks.left_journals_size -= entry.size
             ctx.refs.drop(OWNERLESS, entry.outcome)
+            if entry.input:
+                tasks.input_sizes.total -= size_of(entry.input)
+                ctx.refs.drop(OWNERLESS, entry.input)
         if len(ids) < left:
             tasks.left_journals.pop_first()
             tables.storage.indexes.discard(serial)
             _unlist_all(tables, serial)
         left -= max(1, len(ids))
     return max_steps - left // _ROWS_FOR_A_STEP
-
-
-def rebuild(ctx: Context, tables: JournalTables) -> None:
-    """Derive the indexes and the sizes from the rows."""
-    tasks, sizes = tables.tasks, dict.fromkeys([serial for serial, _ in tables.storage.rows], 0)
-    for (serial, number), entry in tables.storage.rows.items():
-        journal = tables.storage.indexes.get(serial)
-        if journal is None:
-            journal = Journal()
-            tables.storage.indexes.put(serial, journal)
-        sizes[serial] += entry.size
-        journal.count(ctx.limits, entry)
-        journal.note(number, entry)
-        if journal.approvals:
-            _index_approval(tables, serial, journal.approvals, entry)
-        if isinstance(entry.outcome, Ref):
-            owner = tasks.tasks.get(serial)
-            ctx.refs.restored(OWNERLESS if owner is None else owner.queue[0], entry.outcome)
-            if owner is not None:
-                count_reference(owner, entry.outcome, 1)
-    for serial, packed in tables.storage.sealed.items():
-        sizes[serial] = _rebuild_sealed(ctx, tables, serial, packed)
-    for serial, size in sizes.items():
-        task = tasks.tasks.get(serial)
-        if task is None:
-            tasks.left_journals.add(serial)
-            tasks.left_journals_size += size
-        else:
-            grow_journal(tasks, task, size)
-            share_sizes(task)
-
-
-def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: Packed) -> int:
-    """Count a sealed journal and return its size. Only one with approvals has to be decoded."""
-    header, task = header_of(packed), tables.tasks.tasks.get(serial)
-    tables.storage.saved_bytes += header.saved_bytes
-    ctx.refs.add(OWNERLESS if task is None else task.queue[0], header.refs, header.referenced_bytes)
-    if task is not None:
-        task.journal_refs, task.journal_ref_bytes = header.refs, header.referenced_bytes
-    if APPROVAL.encode() in packed.data:
-        journal, entries = tables.storage.decoded(serial)
-        for entry in entries:
-            _index_approval(tables, serial, journal.approvals or {}, entry)
-    return header.size

@@ -110,6 +110,7 @@ def leave_journal(tables: TaskTables, task: Task) -> None:
     if task.journal_size:
         tables.left_journals.add(task.serial)
         tables.left_journals_size += task.journal_size
+        tables.input_sizes.disown(task.serial, task.queue)
 
 
 def resize(tables: TaskTables, queue: Queue, task: Task, size: int) -> None:

@@ -22,6 +22,7 @@ from coord.core.tasks.declared.state import Declarations
 from coord.core.tasks.extensions import Extensions
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
+from coord.core.tasks.input_sizes import InputSizes
 from coord.core.tasks.mail import Mail
 from coord.core.tasks.overlap import Schedules
 from coord.core.tasks.queues.records import (
@@ -69,6 +70,7 @@ class TaskTables:
         "finished",
         "flows",
         "history",
+        "input_sizes",
         "left_journals",
         "left_journals_size",
         "mail",
@@ -140,6 +142,7 @@ class TaskTables:
         # Forgotten tasks whose journals `coord.core.journal` has not removed yet.
         self.left_journals: SortedKeys[int] = SortedKeys()
         self.left_journals_size = 0  # bytes
+        self.input_sizes = InputSizes()
         self._shared: dict[Any, Any] = {}
         # ---- hooks, which higher domains register when their tables are created
         self.flows: Flows

@@ -10,6 +10,7 @@ import base64
 import uuid
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Final
 
 from langchain_core.callbacks import BaseCallbackHandler
@@ -26,6 +27,7 @@ from agentnode.handler.adapters import (
     parks_on_change,
     source_of,
     was_parked,
+    with_input,
 )
 from coord.client.durations import Duration
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
@@ -93,7 +95,8 @@ async def run_graph(
     answers: dict[str, Any] = {}
     while True:
         with distinct_steps(ctx):
-            turn = await ctx.step(run.turn, answers, key=f"langgraph/{run.id}/{run.turns}")
+            function = with_input(run.turn, "langgraph", partial(run.input_of_turn, answers))
+            turn = await ctx.step(function, answers, key=f"langgraph/{run.id}/{run.turns}")
         run.turns += 1
         if not turn["interrupts"]:
             if named is None:
@@ -172,6 +175,9 @@ class _Run:
     @property
     def thread(self) -> str:
         return self.config["configurable"]["thread_id"]
+
+    def input_of_turn(self, answers: dict[str, Any]) -> dict[str, Any]:
+        return {"answers": answers} if self.turns else {"input": self.input}
 
     async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
         with rate_limits():

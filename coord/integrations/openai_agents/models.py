@@ -10,6 +10,7 @@ from agents.usage import deserialize_usage, serialize_usage
 from openai.types.responses import Response
 
 from agentnode import Overloaded
+from coord.integrations.openai_agents.inputs import model_input
 from coord.integrations.openai_agents.run import Run, current_run
 from coord.integrations.usage import OVERLOAD_CODES, headers_of
 
@@ -65,7 +66,8 @@ class JournaledModel(Model):
                 "raw_usage": response.raw_usage,
             }
 
-        record = await run.step(run.steps.next_key("model"), call)
+        key = run.steps.next_key("model")
+        record = await run.step(key, call, lambda: model_input(self._inner, request))
         # Like the client, `construct` accepts the incomplete items of compatible servers.
         output = Response.construct(output=record["output"]).output
         usage = deserialize_usage(record["usage"])

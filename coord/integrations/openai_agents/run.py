@@ -8,6 +8,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
+from agentnode.handler.adapters import Describe
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.usage import Budgets, charge_usage
 
@@ -20,14 +21,16 @@ class Run:
     budget: Budgets
     stream: bool
 
-    async def step(self, key: str, body: Callable[[], Awaitable[Any]]) -> Any:
+    async def step(
+        self, key: str, body: Callable[[], Awaitable[Any]], describe: Describe | None = None
+    ) -> Any:
         """Run a step. What it calls belongs to no run, because a replay would not count it."""
 
         async def outside() -> Any:
             with running(None):
                 return await body()
 
-        return await self.steps.step(key, outside)
+        return await self.steps.step(key, outside, describe)
 
     def charge(self, usage: object) -> None:
         """Charge usage to the run's budgets."""

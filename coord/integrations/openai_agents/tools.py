@@ -23,6 +23,7 @@ from agentnode import PermanentError
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import approvals, outputs
 from coord.integrations.openai_agents.errors import passing_errors_on
+from coord.integrations.openai_agents.inputs import tool_input
 from coord.integrations.openai_agents.run import Run, current_run
 from coord.integrations.tool_state import call_tool
 
@@ -50,7 +51,9 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
         key = run.steps.next_key(f"tool:{tool.name}", context.tool_call_id)
         call = partial(_call, run, tool, context, arguments)
         record = await run.step(
-            key, partial(call_tool, run.steps.ctx, tool.name, context.context, call)
+            key,
+            partial(call_tool, run.steps.ctx, tool.name, context.context, call),
+            partial(tool_input, tool.name, arguments),
         )
         setattr(context, _IS_ERROR, record.get("is_error", False))
         if "usage" in record:

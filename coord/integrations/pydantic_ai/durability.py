@@ -28,7 +28,7 @@ from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
 from coord.integrations.agent_steps import AgentSteps, async_context
-from coord.integrations.pydantic_ai import delegates, errors
+from coord.integrations.pydantic_ai import delegates, errors, inputs
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
 from coord.integrations.tool_state import call_tool
@@ -212,7 +212,7 @@ class _Backend(JournalCallableOperationBackend[Any]):
 
         key = steps.next_key(name, "" if ctx is None else ctx.tool_call_id or "")
         try:
-            record = await steps.step(key, run)
+            record = await steps.step(key, run, inputs.describer(operation_id, cache_key))
         except Exception as error:
             if executed or (restored := errors.restored(error)) is error:
                 raise

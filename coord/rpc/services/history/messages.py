@@ -136,7 +136,7 @@ def run_response(
                 given = _flow_input(FlowInput(*task.flow_input), read)
             response.input, response.result = _shown(given), _shown(read(task.result))
         items = _attempt_items(response, attempt_messages(found))
-        items += _step_items(response, task, read, request.omit_values)
+        items += _step_items(response, task, read, request)
     else:
         workflow = WorkflowBody(*found.body)
         info = WorkflowInfo(*workflow.info)
@@ -173,10 +173,16 @@ def _itself(message: Message) -> Message:
 
 
 def _step_items(
-    response: pb.GetRunResponse, task: TaskBody, read: Read, omit_values: bool
+    response: pb.GetRunResponse, task: TaskBody, read: Read, request: pb.GetRunRequest
 ) -> Iterator[_Item]:
     def step(number: int, fields: tuple[Any, ...]) -> Message:
-        shown = entry_message(number, Entry(*fields), read, omit_outcome=omit_values)
+        shown = entry_message(
+            number,
+            Entry(*fields),
+            read,
+            omit_outcome=request.omit_values,
+            keep_input=request.keep_inputs,
+        )
         if MARK in shown.outcome:
             shown.outcome = TOO_LARGE_TO_SHOW
         return shown

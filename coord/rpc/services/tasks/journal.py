@@ -22,7 +22,9 @@ from coord.rpc.value_reads import ValueReader
 
 _PATH = "/coord.v1.Journal/"
 _KIND = JournalKind.WRITE_JOURNAL
-_MAX_ENTRY_BYTES = LIMITS.max_payload_bytes + LIMITS.max_journal_key_bytes + 1_024
+_MAX_ENTRY_BYTES = (
+    LIMITS.max_payload_bytes + LIMITS.max_step_input_bytes + LIMITS.max_journal_key_bytes + 1_024
+)
 
 
 _QUEUE = queues_of(pb.ReadJournalRequest, lambda request: (request.task_id,))
@@ -91,7 +93,13 @@ class JournalService:
 
         def show(number: int) -> pb.JournalEntry:
             entry = journal_of(backend.state).entries[serial, number]
-            return entry_message(number, entry, reader.read, omit_outcome=request.omit_outcomes)
+            return entry_message(
+                number,
+                entry,
+                reader.read,
+                omit_outcome=request.omit_outcomes,
+                keep_input=request.keep_inputs,
+            )
 
         page = await page_of(
             lambda count, behind: entry_step(backend.state, serial, count, behind),

@@ -1,0 +1,99 @@
+"""The inputs of one run, from the start of a call until its entry is written."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+import pydantic_core
+
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.replay.calls import Call
+from agentnode.replay.inputs.bases import Bases
+from agentnode.replay.inputs.capture import Redact, input_of
+from agentnode.replay.inputs.plain import TooLargeError
+from coord import clock
+from coord.client.runs import inputs as forms
+from coord.client.runs.inputs import Base, StepInputs
+
+INPUTS_LEVEL: Final = 9
+_MAX_DURATION_MS: Final = 2**32 - 1
+
+
+class Captured(NamedTuple):
+    """The input of a call that has started."""
+
+    stored: bytes
+    started_s: float
+    base: Base | None = None  # what it becomes once the journal has it
+    built_on: Base | None = None
+
+
+class Recorder:
+    """Records nothing until it is enabled. Any thread may call it."""
+
+    def __init__(self) -> None:
+        self._setting: bool | Redact = False
+        self._unconfirmed: dict[tuple[int, str], Captured] = {}
+
+    def enable(self, setting: bool | Redact, warn: Callable[[str], None]) -> None:
+        self._setting, self._warn = setting, warn
+        self._lock = threading.Lock()
+        self._bases = Bases()
+        self._inherited: Sequence[JournalEntry] = ()
+
+    def inherit(self, entries: Sequence[JournalEntry]) -> None:
+        """Note the entries of earlier runs. They are decoded only if a new input can use them."""
+        if self._setting:
+            self._inherited = entries
+
+    def capture(self, call: Call, *, standalone: bool = False) -> Captured | None:
+        """Return the input of a call, before its function can change it. This never fails."""
+        if not self._setting:
+            return None
+        try:
+            found = input_of(call, self._setting)
+            return None if found is None else self._encode(pydantic_core.to_json(found), standalone)
+        except TooLargeError:
+            problem, remedy = "too large", "shorten it with a function in record_inputs"
+        except Exception as error:  # its message may quote what was to be redacted
+            problem = f"recording raised {type(error).__name__}"
+            remedy = "a function in record_inputs must return a dict or None for every step"
+        self._warn(f"the input of {call} is not recorded ({problem}): {remedy}")
+        return Captured(forms.missing(problem), clock.now_s())
+
+    def _encode(self, text: bytes, standalone: bool) -> Captured:
+        if len(text) < forms.MIN_COMPRESSED_BYTES:
+            return Captured(text, clock.now_s())
+        if len(text) > forms.MAX_PLAIN_BYTES:
+            raise TooLargeError
+        built_on = None if standalone else self._closest(text)
+        stored, base = forms.compress(text, built_on)
+        if len(stored) > forms.MAX_STORED_BYTES:
+            raise TooLargeError
+        return Captured(stored, clock.now_s(), base, built_on)
+
+    def _closest(self, text: bytes) -> Base | None:
+        with self._lock:
+            if self._inherited:
+                entries, self._inherited = self._inherited, ()
+                self._bases.restore(StepInputs(entries).latest())
+            return self._bases.closest(text)
+
+    def attach(self, item: JournalWrite, captured: Captured | None) -> JournalWrite:
+        """Return the item that ends a call, with its input and duration."""
+        if captured is None:
+            return item
+        if captured.base is not None:
+            self._unconfirmed[item.state, item.key] = captured
+        stored = captured.stored if item.state is JournalState.STEP else b""
+        took_ms = min(_MAX_DURATION_MS, round((clock.now_s() - captured.started_s) * 1_000))
+        return JournalWrite(*item[:5], stored, max(1, took_ms))
+
+    def written(self, item: JournalWrite, known: JournalEntry | None) -> None:
+        """Note that the journal has an item, or else the entry `known`."""
+        found = self._unconfirmed.pop((item.state, item.key), None)
+        if found and found.base and (known is None or known.input == found.stored):
+            with self._lock:
+                self._bases.add(found.base, found.built_on)

@@ -1,0 +1,180 @@
+"""`coord history export`: finished runs and their steps as evaluation data."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from enum import StrEnum
+from pathlib import Path
+from typing import IO, Annotated, Any
+
+import typer
+
+from coord.cli.amounts import AMOUNT, bound_ms
+from coord.cli.exits import REFUSED, USAGE, CommandError
+from coord.cli.output import note, pairs
+from coord.cli.remote import Remote
+from coord.cli.tasks.history_filters import (
+    ByError,
+    ByKind,
+    ByLabel,
+    ByParent,
+    ByQueue,
+    BySince,
+    ByState,
+    ByType,
+    ByUntil,
+    ByWorkflow,
+    checked_states,
+)
+from coord.cli.tasks.history_views import note_gaps
+from coord.client import Client, HistoryGap, NotFoundError, RunDetails
+from coord.client.paging import PAGE_ROWS
+from coord.terminal.options import whole
+
+
+class Form(StrEnum):
+    JSONL = "jsonl"
+    EVALS = "pydantic-evals"
+
+
+async def export(
+    cli: Remote,
+    ids: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[ID]...", help="Runs to export, instead of filters."),
+    ] = None,
+    step: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--step",
+            metavar="NAME",
+            help="Export these steps instead of whole runs; repeatable. * matches any text.",
+        ),
+    ] = None,
+    form: Annotated[Form, typer.Option("--format", help="The file format.")] = Form.JSONL,
+    out: Annotated[
+        Path | None,
+        typer.Option("--out", metavar="FILE", help="Write to this file, not to standard output."),
+    ] = None,
+    queue: ByQueue = "",
+    type_: ByType = "",
+    state: ByState = None,
+    label: ByLabel = None,
+    error: ByError = "",
+    since: BySince = "",
+    until: ByUntil = "",
+    kind: ByKind = None,
+    workflow_id: ByWorkflow = "",
+    parent: ByParent = "",
+    limit: Annotated[
+        int, whole("--limit", high=AMOUNT, help="Export only the newest runs; 0 exports all.")
+    ] = 0,
+) -> None:
+    """Export the inputs and outcomes of finished runs or their steps, as evaluation data."""
+    from coord.client.runs.cases import Cases, evals_case  # pydantic is slow to import
+
+    filters: dict[str, Any] = {
+        "queue": queue,
+        "type": type_,
+        "states": checked_states(state),
+        "labels": pairs(label or (), "--label"),
+        "error": error,
+        "since_unix_ms": bound_ms(since or None, "--since"),
+        "until_unix_ms": bound_ms(until or None, "--until"),
+        "workflow_id": workflow_id,
+        "parent_task_id": parent,
+    }
+    if ids and (limit or any(filters.values())):
+        raise CommandError("specify either ids or filters, not both", USAGE)
+    out = None if out == Path("-") else out
+    if form is Form.EVALS and out is not None and out.suffix.lower() not in ("", ".json"):
+        raise CommandError("a dataset is JSON, so the name in --out must end with .json", USAGE)
+    filters["kind"] = kind or ("task" if step else "")
+    cases, count = Cases(step or ()), 0
+    opening = f'{{"name": {json.dumps(out.stem if out else "history")}, "cases": ['
+    async with cli.client() as client:
+        if ids:
+            runs = _named(client, ids, filters["kind"])
+        else:
+            runs = _matching(client, filters, limit or AMOUNT, cases.skipped)
+        with _destination(out) as file:
+            async for run in runs:
+                for case in cases.of(run):
+                    if form is Form.JSONL:
+                        file.write(json.dumps(case) + "\n")
+                    else:
+                        file.write(f"{',' if count else opening}\n{json.dumps(evals_case(case))}")
+                    count += 1
+            for reason, skipped in cases.skipped.items():
+                note(f"skipped {skipped:,}: {reason}")
+            if not count:
+                where = "get ID' shows the steps of a run" if step else "list' shows the runs"
+                raise CommandError(f"nothing to export; 'coord history {where}", REFUSED)
+            file.write("\n]}\n" if form is Form.EVALS else "")
+    if out is not None and cli.out.is_json:
+        cli.out.json({"file": str(out), "cases": count, "skipped": dict(cases.skipped)})
+    elif out is not None:
+        cli.out.line(f"wrote {count:,} {'case' if count == 1 else 'cases'} to {out}")
+
+
+async def _named(client: Client, ids: list[str], kind: str) -> AsyncIterator[RunDetails]:
+    for one in dict.fromkeys(ids):
+        yield await client.history.get(one, kind=kind)
+
+
+async def _matching(
+    client: Client, filters: dict[str, Any], left: int, skipped: Counter[str]
+) -> AsyncIterator[RunDetails]:
+    before, gaps = 0, dict[HistoryGap, None]()
+    while True:
+        page = await client.history.list(**filters, limit=min(left, PAGE_ROWS), before=before)
+        gaps |= dict.fromkeys(page.gaps)
+        for run in page.runs:
+            try:
+                found = await client.history.get(run.id, kind=run.kind)
+            except NotFoundError:
+                skipped["the run expired or was erased during the export"] += 1
+                continue
+            if found.run.revision == run.revision:
+                yield found
+            else:
+                skipped["a newer run has the same id"] += 1
+        before, left = page.next_before, left - len(page.runs)
+        if not before or left <= 0:
+            break
+    note_gaps(gaps)
+    if not page.enabled:
+        note("such runs are not being recorded; see 'coord history status'")
+
+
+@contextmanager
+def _destination(path: Path | None) -> Iterator[IO[str]]:
+    if path is None:
+        yield sys.stdout
+        return
+    try:
+        is_special = path.exists() and not path.is_file()  # such as a pipe
+        with path.open("w") if is_special else _replacing(Path(os.path.realpath(path))) as file:
+            yield file
+    except OSError as error:
+        if not error.strerror:  # a client's timeout
+            raise
+        raise CommandError(f"cannot write {path}: {error.strerror}", REFUSED) from None
+
+
+@contextmanager
+def _replacing(path: Path) -> Iterator[IO[str]]:
+    """Yield a private file that replaces `path` only if the block succeeds."""
+    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=".export-")
+    try:
+        with os.fdopen(descriptor, "w") as file:
+            yield file
+        Path(name).replace(path)
+    finally:
+        Path(name).unlink(missing_ok=True)

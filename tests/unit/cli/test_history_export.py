@@ -1,0 +1,121 @@
+"""`coord history export`."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agentnode import Agent, Context
+from coord.cli.exits import CommandError
+from coord.client import NotFoundError
+from coord.testing import LocalCluster
+from tests.support.history import finish
+from tests.support.pages import Page, Shell
+
+
+@pytest.fixture(autouse=True)
+def _in_an_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def ask_model(prompt: str) -> Any:
+    return {"text": "é\x1b", "bytes": b"\xff", "huge": "x" * 1_100_000}[prompt]
+
+
+async def reply(ctx: Context, prompts: list[str]) -> int:
+    for prompt in prompts:
+        with contextlib.suppress(KeyError):
+            await ctx.step(ask_model, prompt)
+    return len(prompts)
+
+
+async def finished(cluster: LocalCluster, *prompts: str, record: bool = True) -> str:
+    agent = Agent(record_inputs=record)
+    task = agent.task()(reply)
+    async with cluster.work(agent):
+        handle = await task.submit(list(prompts))
+        await handle.result()
+    return handle.id
+
+
+async def exported(cluster: LocalCluster, options: str) -> tuple[list[Any], dict[str, int]]:
+    command = f"coord history export {options} --out cases.jsonl -o json"
+    printed = await Shell(cluster.client.endpoints).run(command)
+    return cases_in("cases.jsonl"), json.loads(printed[printed.index("{") :])["skipped"]
+
+
+def cases_in(name: str) -> list[Any]:
+    return [json.loads(line) for line in Path(name).read_text().splitlines()]
+
+
+async def test_runs_and_steps() -> None:
+    async with LocalCluster() as cluster:
+        await finished(cluster, "text", record=False)
+        task_id = await finished(cluster, "text", "bytes", "huge", "unknown")
+        await finish(cluster.client, payload=b"\xff", error="broken")
+        shell = Shell(cluster.client.endpoints)
+        journal = json.loads(await shell.run(f"coord task journal {task_id} -o json"))
+        assert journal["entries"][0]["input"] == {"prompt": "text"}
+        await cluster.advance(hours=2)
+
+        (dead, done), _ = await exported(cluster, "--limit 2")
+        assert (dead["inputs"], dead["inputs_encoding"], dead["error"]) == (
+            "/w==",
+            "base64",
+            "broken",
+        )
+        assert (done["name"], done["inputs"][0], done["output"]) == (task_id, "text", 4)
+        assert await exported(cluster, f"{task_id} {task_id}") == ([done], {})
+
+        (text, binary, failed), skipped = await exported(cluster, "--step 'ask_*'")
+        assert (text["inputs"], text["output"]) == ({"prompt": "text"}, "é\x1b")
+        assert (binary["output"], binary["output_encoding"]) == ("/w==", "base64")
+        assert (failed["error"], "output" in failed) == ("KeyError: 'unknown'", False)
+        assert list(skipped.values()) == [1, 1]
+
+
+async def test_a_failed_export_keeps_the_file(tmp_path: Path) -> None:
+    async with LocalCluster() as cluster:
+        task_id = await finished(cluster, "text")
+        before, _ = await exported(cluster, "")
+        for options, message in {
+            "--step typo": "nothing to export",
+            f"{task_id} t999": "t999",
+            f"{task_id} --queue q": "either ids or filters",
+            "--format pydantic-evals": "must end with .json",
+        }.items():
+            with pytest.raises((CommandError, NotFoundError), match=message):
+                await exported(cluster, options)
+        for path in "missing/file", ".":
+            with pytest.raises(CommandError, match="cannot write"):
+                await Shell(cluster.client.endpoints).run(f"coord history export --out {path}")
+    assert (cases_in("cases.jsonl"), len(list(tmp_path.iterdir()))) == (before, 1)
+
+
+@pytest.mark.slow
+async def test_pydantic_evals_loads_the_dataset_of_the_guide() -> None:
+    evals = pytest.importorskip("pydantic_evals")
+    async with LocalCluster() as cluster:
+        await finished(cluster, "text", "text", "unknown")
+        block = Page("guides/history.md").block("coord history export")
+        await Shell(cluster.client.endpoints).run(block)
+    cases = evals.Dataset[dict[str, str], str, dict[str, Any]].from_file("prompts.json").cases
+    assert [one.expected_output for one in cases] == ["é\x1b", "é\x1b", None]
+    assert (cases[0].inputs, cases[0].metadata["step"]) == ({"prompt": "text"}, "ask_model")
+    assert len(cases_in("runs.jsonl")) == 1
+
+
+@pytest.mark.long
+async def test_more_runs_than_one_page() -> None:
+    agent = Agent(record_inputs=True)
+    task = agent.task()(reply)
+    async with LocalCluster() as cluster:
+        cluster.work(agent, slots=100)
+        for handle in [await task.submit(["text"]) for _ in range(1_100)]:
+            await handle.result()
+        cases, skipped = await exported(cluster, "--step ask_model")
+    assert (len(cases), len({one["name"] for one in cases}), skipped) == (1_100, 1_100, {})
