@@ -16,4 +16,6 @@ def test_only_the_storage_of_journals_knows_their_rows() -> None:
         for path in (ROOT / package).rglob("*.py")
         if DIRECT_ACCESS.search(path.read_bytes())
     }
-    assert found == {f"coord/core/journal/{name}.py" for name in ("invariants", "sealing", "state")}
+    assert found == {
+        f"coord/core/journal/{name}.py" for name in ("invariants", "rebuilding", "sealing", "state")
+    }

@@ -39,13 +39,17 @@ async def finished(cluster: LocalCluster, *prompts: str, record: bool = True) ->
     async with cluster.work(agent):
         handle = await task.submit(list(prompts))
         await handle.result()
-    return handle.id
+    return handle.task_id
 
 
 async def exported(cluster: LocalCluster, options: str) -> tuple[list[Any], dict[str, int]]:
     command = f"coord history export {options} --out cases.jsonl -o json"
     printed = await Shell(cluster.client.endpoints).run(command)
     return cases_in("cases.jsonl"), json.loads(printed[printed.index("{") :])["skipped"]
+
+
+def files_in(directory: Path) -> list[str]:
+    return [one.name for one in directory.iterdir()]
 
 
 def cases_in(name: str) -> list[Any]:
@@ -93,7 +97,7 @@ async def test_a_failed_export_keeps_the_file(tmp_path: Path) -> None:
         for path in "missing/file", ".":
             with pytest.raises(CommandError, match="cannot write"):
                 await Shell(cluster.client.endpoints).run(f"coord history export --out {path}")
-    assert (cases_in("cases.jsonl"), len(list(tmp_path.iterdir()))) == (before, 1)
+    assert (cases_in("cases.jsonl"), files_in(tmp_path)) == (before, ["cases.jsonl"])
 
 
 @pytest.mark.slow

@@ -53,6 +53,7 @@ from tests.support.sized_requests import REQUESTS as OTHER_REQUESTS
 from tests.support.topic_limits import TOPIC_REQUESTS, TOPIC_STATES
 from tests.support.type_catalogs import CATALOG_LIMITS
 from tests.support.workflow_limits import WORKFLOW_REQUESTS, WORKFLOW_STATES
+from tests.unit.core.test_step_inputs import input_bytes
 
 REQUESTS = {**OTHER_REQUESTS, **TOPIC_REQUESTS, **WORKFLOW_REQUESTS}
 
@@ -518,6 +519,8 @@ STATES: dict[str, Callable[[], None]] = {
     "max_journal_entries": journal_entries,
     "max_journal_bytes": journal_bytes,
     "max_journal_plain_bytes": lambda: journal_bytes("max_journal_plain_bytes"),
+    "max_step_input_bytes": lambda: input_bytes("max_step_input_bytes", 5_000),
+    "max_journal_input_bytes": lambda: input_bytes("max_journal_input_bytes", 5_302),
     "max_unread_signals": unread_signals,
     "max_limit_uses": uses_of_limits,
     "max_classes_per_queue": kinds_of_ready_tasks,

@@ -53,7 +53,7 @@ def test_inputs_are_sealed_forked_reopened_and_purged() -> None:
     node.do(WriteJournal([JournalItem(*held, "e", DONE, duration_ms=7)]))
     node.do(SealJournals((serial_of(held[0]),)))
     assert inputs_after_a_snapshot(node, held[0]) == [*INPUTS, large(4)]
-    node.do(DeleteQueue("q", True))
+    node.do(DeleteQueue("q", True, 10))
     check_state(node.restored().state)
     node.apply()
     state = node.machine.state
@@ -65,6 +65,13 @@ def test_inputs_have_their_own_limit() -> None:
     node = Node(limits, level=9)
     assert inputs_after_a_snapshot(node, with_inputs(node)[0]) == [*INPUTS[:3], NO_SPACE]
     assert LIMITS.max_step_input_bytes == MAX_STORED_BYTES
+
+
+def input_bytes(limit: str, enough: int) -> None:
+    """A case of `test_limits`."""
+    for size, last in (enough, INPUTS[3]), (enough - 1, NO_SPACE):
+        node = Node(replace(LIMITS, **{limit: size}), level=9)
+        assert inputs_after_a_snapshot(node, with_inputs(node)[0]) == [*INPUTS[:3], last]
 
 
 def test_level_8_ignores_them() -> None:

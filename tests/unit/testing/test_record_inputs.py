@@ -44,7 +44,9 @@ async def run(handler: Any, setting: Any = True) -> tuple[list[Any], list[Journa
         cluster.work(agent)
         handle = await task.submit()
         await handle.result()
-        return await recorded(cluster, handle.id), await cluster.client.journal.read(handle.id)
+        return await recorded(cluster, handle.task_id), await cluster.client.journal.read(
+            handle.task_id
+        )
 
 
 async def test_every_way_in_which_a_call_ends() -> None:
@@ -188,13 +190,13 @@ async def test_a_quota_drops_inputs_and_still_admits_children(scope: str) -> Non
 
     async with LocalCluster() as cluster:
         if scope == "queue":
-            await cluster.client.queues.set("default", quota_bytes=40_000)
+            await cluster.client.queues.configure("default", quota_bytes=40_000)
         else:
-            await cluster.client.cluster.set_namespace_quota("default", size_bytes=40_000)
+            await cluster.client.cluster.set_namespace_quota("default", limit_bytes=40_000)
         cluster.work(agent)
         handle = await parent.submit()
         assert await handle.result() == 30_000
-        first, *dropped, last = await recorded(cluster, handle.id)
+        first, *dropped, last = await recorded(cluster, handle.task_id)
         assert (first, last) == ({"prompt": noise(1, 15_000)}, {"prompt": noise(2)})
         assert dropped == ["the space for inputs was used up"] * 2
 
@@ -212,7 +214,7 @@ async def test_deploys_switch_it_and_the_history_keeps_it_until_erasure() -> Non
 
     async with LocalCluster() as cluster:
         client = cluster.client
-        task_id = await client.tasks.submit("default", b"", type="chat")
+        task_id = (await client.tasks.submit("default", b"", type="chat")).task_id
         for is_on in True, False, True, False:
             agent = Agent(record_inputs=is_on)
             agent.task()(chat)
