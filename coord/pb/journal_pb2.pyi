@@ -30,7 +30,7 @@ JOURNAL_STATE_WAITED: JournalState
 JOURNAL_STATE_TIMED_OUT: JournalState
 
 class JournalEntry(_message.Message):
-    __slots__ = ("number", "state", "key", "outcome", "outcome_bytes", "fencing_token", "attempt", "worker", "written_unix_ms", "signal", "detail")
+    __slots__ = ("number", "state", "key", "outcome", "outcome_bytes", "fencing_token", "attempt", "worker", "written_unix_ms", "signal", "detail", "input", "input_bytes", "duration_ms")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -42,6 +42,9 @@ class JournalEntry(_message.Message):
     WRITTEN_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_FIELD_NUMBER: _ClassVar[int]
     DETAIL_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    INPUT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
     number: int
     state: JournalState
     key: str
@@ -53,7 +56,10 @@ class JournalEntry(_message.Message):
     written_unix_ms: int
     signal: str
     detail: str
-    def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ..., detail: _Optional[str] = ...) -> None: ...
+    input: bytes
+    input_bytes: int
+    duration_ms: int
+    def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ..., detail: _Optional[str] = ..., input: _Optional[bytes] = ..., input_bytes: _Optional[int] = ..., duration_ms: _Optional[int] = ...) -> None: ...
 
 class JournalCall(_message.Message):
     __slots__ = ("task_id", "fencing_token", "key")
@@ -66,7 +72,7 @@ class JournalCall(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ...) -> None: ...
 
 class JournalItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable", "charges")
+    __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable", "charges", "input", "duration_ms")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -74,6 +80,8 @@ class JournalItem(_message.Message):
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     REPEATABLE_FIELD_NUMBER: _ClassVar[int]
     CHARGES_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     state: JournalState
@@ -81,7 +89,9 @@ class JournalItem(_message.Message):
     outcome: bytes
     repeatable: bool
     charges: _scheduling_pb2.Charges
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: bool = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ...) -> None: ...
+    input: bytes
+    duration_ms: int
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: bool = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ..., input: _Optional[bytes] = ..., duration_ms: _Optional[int] = ...) -> None: ...
 
 class WriteJournalRequest(_message.Message):
     __slots__ = ("header", "items")
@@ -108,20 +118,22 @@ class WriteJournalResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[JournalResult, _Mapping]]] = ...) -> None: ...
 
 class ReadJournalRequest(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "after_number", "limit", "omit_outcomes", "accept_pointers")
+    __slots__ = ("task_id", "fencing_token", "after_number", "limit", "omit_outcomes", "accept_pointers", "keep_inputs")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     AFTER_NUMBER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     OMIT_OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
+    KEEP_INPUTS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     after_number: int
     limit: int
     omit_outcomes: bool
     accept_pointers: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ..., accept_pointers: bool = ...) -> None: ...
+    keep_inputs: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ..., accept_pointers: bool = ..., keep_inputs: bool = ...) -> None: ...
 
 class ReadJournalResponse(_message.Message):
     __slots__ = ("header", "entries", "more")
