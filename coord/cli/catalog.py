@@ -9,7 +9,7 @@ SECTIONS: Final = {
         ("new", "new", "Create a project with a durable agent and its tests."),
         ("task", "tasks.task", "Submit, inspect, follow, approve, cancel and retry tasks."),
         ("workflow", "workflows.workflow", "Start, inspect, watch and control workflows."),
-        ("history", "tasks.history", "Search finished tasks and workflows."),
+        ("history", "history.commands", "Search finished tasks and workflows."),
         ("schedule", "tasks.schedule", "Start work by cron expression or interval."),
         ("queue", "tasks.queue", "Inspect, pause and configure task queues."),
         ("web", "cluster.web", "Serve the dashboard and the HTTP API."),

@@ -9,13 +9,13 @@ import typer
 
 from coord.cli.amounts import AMOUNT
 from coord.cli.exits import USAGE, CommandError
+from coord.cli.history.views import FromHistory, pointing_to_history, show_run
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.approvals import approvals, approve, reject, warn_if_approval
 from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
-from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.journal import journal
 from coord.cli.tasks.priority import SignedCommand, set_priority
 from coord.cli.tasks.resolve import parked, resolve

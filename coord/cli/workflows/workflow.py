@@ -10,12 +10,12 @@ import typer
 
 from coord.cli.amounts import AMOUNT
 from coord.cli.exits import USAGE, CommandError
+from coord.cli.history.views import FromHistory, pointing_to_history, show_run
 from coord.cli.output import bytes_cell, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.approvals import approval_table
 from coord.cli.tasks.bulk_actions import workflow_app
-from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.wait import LONGEST_WAIT_MS
 from coord.cli.values import json_argument
 from coord.cli.workflows.control import COMMANDS

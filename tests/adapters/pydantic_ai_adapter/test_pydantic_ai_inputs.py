@@ -28,7 +28,7 @@ async def test_the_input_is_what_the_model_saw(stream: bool) -> None:
         name="clerk",
         instructions="Be brief.",
         tools=[look_up],
-        model_settings={"temperature": 0.5, "extra_headers": {"authorization": "hunter2"}},
+        model_settings={"temperature": 0.5, "extra_headers": {"x-tenant": "hunter2"}},
         capabilities=[CoordDurability(stream=stream)],
     )
 

@@ -37,6 +37,8 @@ RESULTS = re.compile(
 )
 # Their fields are read as integers. tests/unit/agentnode/sdk/test_durations.py covers them.
 CONVERTING = {"TaskSpec", "WorkerConfig"}
+# Measurements that the SDK stores in the journal.
+MEASURED = {"JournalEntry", "JournalWrite"}
 
 
 @cache
@@ -70,7 +72,7 @@ def numbers_only(parameters: dict[str, str]) -> list[str]:
 
 def test_every_public_duration_accepts_a_timedelta() -> None:
     found = {name.partition(":")[2] for name, one in signatures().items() if numbers_only(one)}
-    assert {name for name in found if not RESULTS.fullmatch(name)} == CONVERTING
+    assert {name for name in found if not RESULTS.fullmatch(name)} == CONVERTING | MEASURED
 
 
 def test_the_durations_of_integrations_accept_a_timedelta() -> None:

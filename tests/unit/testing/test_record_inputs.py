@@ -192,7 +192,7 @@ async def test_a_quota_drops_inputs_and_still_admits_children(scope: str) -> Non
         if scope == "queue":
             await cluster.client.queues.configure("default", quota_bytes=40_000)
         else:
-            await cluster.client.cluster.set_namespace_quota("default", limit_bytes=40_000)
+            await cluster.client.cluster.set_namespace_quota("", limit_bytes=40_000)
         cluster.work(agent)
         handle = await parent.submit()
         assert await handle.result() == 30_000

@@ -17,9 +17,7 @@ import typer
 
 from coord.cli.amounts import AMOUNT, bound_ms
 from coord.cli.exits import REFUSED, USAGE, CommandError
-from coord.cli.output import note, pairs
-from coord.cli.remote import Remote
-from coord.cli.tasks.history_filters import (
+from coord.cli.history.filters import (
     ByError,
     ByKind,
     ByLabel,
@@ -32,7 +30,9 @@ from coord.cli.tasks.history_filters import (
     ByWorkflow,
     checked_states,
 )
-from coord.cli.tasks.history_views import note_gaps
+from coord.cli.history.views import note_gaps
+from coord.cli.output import note, pairs
+from coord.cli.remote import Remote
 from coord.client import Client, HistoryGap, NotFoundError, RunDetails
 from coord.client.paging import PAGE_ROWS
 from coord.terminal.options import whole

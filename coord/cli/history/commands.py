@@ -9,11 +9,8 @@ import typer
 
 from coord.cli.amounts import AMOUNT, bound_ms, period_ms, size_bytes
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import byte_count, note, pairs
-from coord.cli.remote import Remote, group, remote
-from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.cli.tasks.history_export import export
-from coord.cli.tasks.history_filters import (
+from coord.cli.history.export import export
+from coord.cli.history.filters import (
     ByError,
     ByKind,
     ByLabel,
@@ -27,7 +24,10 @@ from coord.cli.tasks.history_filters import (
     Kind,
     checked_states,
 )
-from coord.cli.tasks.history_views import RUN_ROW, note_gaps, run_row, show_run
+from coord.cli.history.views import RUN_ROW, note_gaps, run_row, show_run
+from coord.cli.output import byte_count, note, pairs
+from coord.cli.remote import Remote, group, remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import HistoryStatus
 from coord.durations import period_text
 from coord.terminal.options import whole
