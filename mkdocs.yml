@@ -77,6 +77,7 @@ nav:
       - Inspecting runs:
           - guides/waiting-tasks.md
           - guides/history.md
+          - guides/costs.md
           - guides/middleware.md
           - guides/tracing.md
           - guides/bulk.md

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Final
 
+from agentnode.base.model_calls import CALLS_LEVEL, Call, PendingCalls
 from agentnode.base.ports import Charges, ClaimedTask
 
 BUDGET: Final = "/budget"
@@ -41,6 +42,7 @@ class Spending:
         self._lock = threading.Lock()
         self._new: dict[str, int] = {}
         self._replayed: dict[str, int] = {}
+        self._pending: PendingCalls | None = None
 
     @property
     def is_reportable(self) -> bool:
@@ -49,8 +51,8 @@ class Spending:
 
     @property
     def is_unreported(self) -> bool:
-        """True while the totals have changed since the last report."""
-        return self.version > self.reported
+        """True while the totals have changed since the last report, or model calls are pending."""
+        return self.version > self.reported or bool(self._pending and self._pending.calls)
 
     def add(self, limit: str, amount: int, *, in_step: bool) -> bool:
         """Add a charge. Return False if the cluster could not take one of this name."""
@@ -64,10 +66,26 @@ class Spending:
                 self.version += 1
         return True
 
+    def add_call(self, call: Call, *, in_step: bool) -> bool:
+        """Add a model call. Return False if too many are waiting to be reported."""
+        if self.closed or self._claim.feature_level < CALLS_LEVEL:
+            return True
+        replayed = not (in_step or self._continues_from_checkpoint)
+        with self._lock:
+            self._pending = self._pending or PendingCalls()
+            return self._pending.add({**call, "replayed": replayed})
+
+    def acknowledge(self, report: Charges) -> None:
+        """Leave the model calls of this report out of further ones."""
+        if self._pending is not None:
+            with self._lock:
+                self._pending.acknowledge(report.calls)
+
     def own(self) -> Charges:
         """Return the totals under the names that the handler has used."""
         with self._lock:
-            return Charges(dict(self._new), dict(self._replayed))
+            calls = () if self._pending is None else self._pending.next_report()
+            return Charges(dict(self._new), dict(self._replayed), calls)
 
     def adopt(self, totals: Charges) -> None:
         """Take over the totals of the process that runs the handler."""
@@ -75,12 +93,15 @@ class Spending:
             if not self.closed:
                 self._new, self._replayed = dict(totals.new), dict(totals.replayed)
                 self.version += 1
+        for call in totals.calls:
+            self.add_call(call, in_step=not call["replayed"])
 
     def report(self) -> Charges:
         """Return the totals for the cluster."""
         own = self.own()
         named = own.new.keys() | own.replayed.keys()
-        return Charges(self._with_outer(own.new, named), self._with_outer(own.replayed, named))
+        new, replayed = self._with_outer(own.new, named), self._with_outer(own.replayed, named)
+        return Charges(new, replayed, own.calls)
 
     def with_outcome(self) -> dict[str, int] | None:
         """Return the charges that go with the outcome, for a cluster that takes no reports."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import ClaimedTask
 from coord.tracing.active import active_tracer
-from coord.tracing.conventions import messaging
+from coord.tracing.conventions import messaging, model_call
 from coord.tracing.export import ExportError, export_from_environment
 
 if TYPE_CHECKING:
@@ -99,6 +99,14 @@ def call_span(held: HeldTask, kind: str, name: str, key: str) -> Span | None:
     if key:
         attributes["coord.step.key"] = key
     return tracer.start(f"{kind} {name}", attributes, parent=parent)
+
+
+def note_model_call(held: HeldTask, call: Mapping[str, Any], requested_model: str) -> None:
+    """Record the span of a model call that has just ended."""
+    if held.span is not None and (tracer := active_tracer()) is not None:
+        name, attributes = model_call(call, requested_model)
+        parent, age_ms = None if tracer.is_in_span else held.span, call.get("latency_ms", 0)
+        tracer.start(name, attributes, kind="CLIENT", parent=parent, age_ms=age_ms).end()
 
 
 def message_headers(held: HeldTask) -> dict[str, str]:

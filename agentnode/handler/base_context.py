@@ -246,7 +246,7 @@ class BaseContext:
         if amount < 0:
             raise ValueError(f"amount must be 0 or more, not {amount}")
         self._check_process()
-        in_step = current_step() is not None or (self._run.has_calls and not knows_its_step.get())
+        in_step = self._is_in_step()
         if not self._held.spending.add(limit, amount, in_step=in_step):
             warn_uncounted(self._held, str(limit))
             return
@@ -256,6 +256,9 @@ class BaseContext:
         limit_use.note_charge(self._held, limit)
         with suppress(TaskCancelledError):
             self._tell()
+
+    def _is_in_step(self) -> bool:
+        return current_step() is not None or (self._run.has_calls and not knows_its_step.get())
 
     @property
     def draining(self) -> bool:

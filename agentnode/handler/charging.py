@@ -3,7 +3,8 @@
 Every journal write carries the running totals, so a recorded step is always paid for. A separate
 report goes out a second after a charge, and before the task is suspended, released, failed or
 completed. It also goes out if the lease is lost. The cluster charges only the increase of the
-totals, so it does not matter how often they arrive."""
+totals, so it does not matter how often they arrive. Model calls travel in the same reports, until
+one is acknowledged."""
 
 from __future__ import annotations
 
@@ -15,7 +16,9 @@ from typing import Any, Final
 
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
+from agentnode.base.model_calls import CALLS_AT_ONCE
 from agentnode.base.ports import (
+    Charges,
     ChargesApi,
     ClaimedTask,
     CoordError,
@@ -63,7 +66,13 @@ class Reporter:
         """Return when the cluster has the charges so far, or when that has failed for good."""
         if not _is_due(held):
             return
-        spending, began_s = held.spending, clock.now_s()
+        began_s, is_full = clock.now_s(), True
+        while is_full:
+            is_full = await self._send(held, began_s)
+
+    async def _send(self, held: HeldTask, began_s: float) -> bool:
+        """Send one report, and return whether it was full."""
+        spending = held.spending
         version, totals = spending.version, spending.report()
         while True:
             try:
@@ -73,11 +82,14 @@ class Reporter:
             except CoordError as error:
                 is_late = clock.now_s() > max(began_s, held.lease_expires) + _LATE_S
                 if is_late or not is_worth_repeating(error):
-                    fields = {**held.log_fields, "charges": totals, "error": str(error)}
+                    lost = {"charges": replace(totals, calls=()), "model_calls": len(totals.calls)}
+                    fields = {**held.log_fields, **lost, "error": str(error)}
                     self._log.warning("charges could not be reported", **fields)
                     break
             await asyncio.sleep(_AGAIN_S)
         spending.reported = max(spending.reported, version)
+        spending.acknowledge(totals)
+        return len(totals.calls) == CALLS_AT_ONCE
 
     def close(self) -> None:
         """Cancel the reports that are still delayed."""
@@ -121,8 +133,21 @@ class _Reporting:
     ) -> Coroutine[Any, Any, Sequence[JournalResult]]:
         held = self._reporter.held(task)
         if held is not None and _is_due(held):
-            items = [items[0]._replace(charges=held.spending.report()), *items[1:]]
+            report = held.spending.report()
+            items = [items[0]._replace(charges=report), *items[1:]]
+            if report.calls:
+                return self._write_with_calls(held, items, report)
         return self._services.journal.write(task, items)
+
+    async def _write_with_calls(
+        self, held: HeldTask, items: Sequence[JournalWrite], report: Charges
+    ) -> Sequence[JournalResult]:
+        if len(report.calls) == CALLS_AT_ONCE:  # a replay of the step would not report the rest
+            await self._reporter.report(held)
+        results = await self._services.journal.write(held.claim, items)
+        if results[0].error is None:
+            held.spending.acknowledge(report)
+        return results
 
     async def suspend(
         self, task: ClaimedTask, key: str, signals: Sequence[str], **options: Any

@@ -11,6 +11,7 @@ from agentnode.base.tracing import call_span
 from agentnode.replay.calls import Call
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.slots import Slot
+from coord import clock
 
 
 class _Output(Protocol):
@@ -31,7 +32,17 @@ class Scope:
     """A step or effect whose function is running, as a context manager. Tasks that the function
     starts inherit it. `owner` tells the runs apart when one handler calls another directly."""
 
-    __slots__ = ("_span", "_token", "call", "outer", "owner", "running", "slot", "timeline")
+    __slots__ = (
+        "_span",
+        "_token",
+        "call",
+        "outer",
+        "owner",
+        "running",
+        "slot",
+        "timed_from_s",
+        "timeline",
+    )
 
     def __init__(self, owner: _Run, call: Call, slot: Slot) -> None:
         self.owner = owner
@@ -40,6 +51,7 @@ class Scope:
         self.timeline = owner.keys.timeline
         self.outer = _current.get()
         self.running = False
+        self.timed_from_s = clock.now_s()  # its start, or the end of its last model call
 
     def __enter__(self) -> Scope:
         self.running = True

@@ -187,9 +187,10 @@ class _Worker:
         self._send(message)
 
     def _send_charges(self) -> None:
-        if self._spending.is_unreported:
+        while self._spending.is_unreported:
             self._spending.reported = self._spending.version
-            self._send({"charges": asdict(self._spending.own())})
+            self._spending.acknowledge(own := self._spending.own())
+            self._send({"charges": asdict(own)})
 
     def _send(self, message: dict[str, Any]) -> None:
         if self._held:

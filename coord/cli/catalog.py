@@ -10,6 +10,7 @@ SECTIONS: Final = {
         ("task", "tasks.task", "Submit, inspect, follow, approve, cancel and retry tasks."),
         ("workflow", "workflows.workflow", "Start, inspect, watch and control workflows."),
         ("history", "history.commands", "Search finished tasks and workflows."),
+        ("cost", "history.cost", "Show what model calls have cost."),
         ("schedule", "tasks.schedule", "Start work by cron expression or interval."),
         ("queue", "tasks.queue", "Inspect, pause and configure task queues."),
         ("web", "cluster.web", "Serve the dashboard and the HTTP API."),

@@ -58,6 +58,7 @@ from coord.client.cluster_types import (
 )
 from coord.client.deployment_types import AppVersion, Deployment, UpgradeResult
 from coord.client.family_types import Child, Parent, Relatives
+from coord.client.history.costs import Cost, CostReport, ModelCall
 from coord.client.history.types import (
     HistoryGap,
     HistoryStatus,
@@ -232,6 +233,8 @@ __all__ = [
     "Compare",
     "ConcurrencyStrategy",
     "CoordError",
+    "Cost",
+    "CostReport",
     "Credentials",
     "DeadLetter",
     "DeadlineError",
@@ -285,6 +288,7 @@ __all__ = [
     "Member",
     "MemberStatus",
     "MessagePage",
+    "ModelCall",
     "NamespaceQuota",
     "NewMessage",
     "NewToken",

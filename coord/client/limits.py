@@ -315,4 +315,4 @@ def _key(info: pb.LimitKeyInfo) -> LimitKey:
 
 def charges_message(charges: Charges) -> pb.Charges:
     """Return a report of charges as a message."""
-    return pb.Charges(new=charges.new, replayed=charges.replayed)
+    return pb.Charges(new=charges.new, replayed=charges.replayed, calls=charges.calls)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import field
+from typing import Any
 
 from coord.client.durations import Duration, Share, to_ms, to_permille
 from coord.records import dataclass
@@ -31,10 +32,12 @@ class Rate:
 class Charges:
     """The running totals spent under one lease, by limit name. `new` holds charges that a replay
     does not repeat, such as those inside steps. `replayed` holds charges that the handler repeats
-    on every restart, which count once per attempt."""
+    on every restart, which count once per attempt. Each of the `calls` has the fields of a
+    coord.v1.ModelCall."""
 
     new: Mapping[str, int]
     replayed: Mapping[str, int]
+    calls: Sequence[Mapping[str, Any]] = ()
 
 
 @dataclass(frozen=True, slots=True, init=False)

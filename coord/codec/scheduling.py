@@ -18,6 +18,7 @@ from coord.core.scheduling.commands import (
 from coord.core.scheduling.limits.keys import OVERRIDES_LEVEL
 from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.scheduling.overrides import SetKeyBudget
+from coord.core.tasks.attempts.model_calls import MAX_CALLS, ReportedCall
 from coord.core.tasks.attempts.spending import CHARGES_LEVEL, Charges
 from coord.core.tasks.commands.limits import Charged, ChargeTask, LimitTaken, ReturnLimit, TakeLimit
 from coord.pb import scheduling_pb2 as pb
@@ -116,7 +117,25 @@ def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:
 
 def charges_in(m: pb.Charges) -> Charges:
     """The report in a message."""
-    return Charges(tuple(sorted(m.new.items())), tuple(sorted(m.replayed.items())))
+    calls = tuple([_call_in(one) for one in m.calls[: MAX_CALLS + 1]])  # enough to be refused
+    return Charges(tuple(sorted(m.new.items())), tuple(sorted(m.replayed.items())), calls)
+
+
+def _call_in(m: pb.ModelCall) -> ReportedCall:
+    return ReportedCall(
+        m.number,
+        m.replayed,
+        m.step,
+        m.model,
+        m.provider,
+        m.input_tokens,
+        m.output_tokens,
+        m.cache_read_tokens,
+        m.cache_write_tokens,
+        m.reasoning_tokens,
+        m.latency_ms,
+        m.nano_usd if m.HasField("nano_usd") else None,
+    )
 
 
 def _charge(m: pb.ChargeRequest) -> ChargeTask:

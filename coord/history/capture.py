@@ -16,16 +16,18 @@ from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
+from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.causes import Cause, error_text
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import CANCELLED, TaskState
 from coord.core.workflows.state.records import TERMINAL, Workflow, WorkflowEvent
 from coord.core.workflows.state.tables import flow_tables
 from coord.history import workflows
+from coord.history.ancestry import ancestry_of
 from coord.history.blocks import Completion, blocks_of, is_plain
 from coord.history.catalog import Gap, GapReason
-from coord.history.records import HELD, TASK, WORKFLOW, Row, sealed
-from coord.history.terms import label_terms, run_terms, term
+from coord.history.records import HELD, TASK, WORKFLOW, Calls, Row, sealed
+from coord.history.terms import CALLS, label_terms, run_terms, term
 from coord.history.values import HeldValues
 
 MAX_QUEUED_BYTES: Final = 32 * 1024 * 1024
@@ -113,6 +115,11 @@ class Capture:
             task, _, _, end = self._ended
             end[0], end[_OUTCOME] = task.attempt, "suspended"
 
+    def models_called(self, task: Task, token: int, calls: list[ReportedCall]) -> None:
+        """See `Recorder.models_called`."""
+        if self._history.records(task.queue):
+            self._guarded(self._add_calls, task, token, calls)
+
     def task_finished(self, task: Task) -> None:
         """See `Recorder.task_finished`."""
         if task is self._completing:
@@ -177,6 +184,20 @@ class Capture:
         if task.flow is not None:
             terms += workflows.terms_within(self._flows, task.flow.workflow)
         self._add((revision, task.serial, namespace, queue, end), " ".join(terms), error, None)
+
+    def _add_calls(self, task: Task, token: int, calls: list[ReportedCall]) -> None:
+        ctx, (namespace, queue) = self._ctx, task.queue
+        ancestors, labels = ancestry_of(self._state, task)
+        terms = [
+            *(CALLS, term(namespace, "calls"), term(namespace, "uses", queue)),
+            *[term(namespace, "under", one.kind, one.id) for one in ancestors],
+            *label_terms(namespace, labels),
+        ]
+        if task.flow is not None:
+            terms += workflows.terms_within(self._flows, task.flow.workflow)
+        key = ctx.revision, task.serial, namespace, queue
+        head = Calls(*key, task.type, labels, token, ctx.wall_ms, ancestors[-1], calls)
+        self._add(head, " ".join(terms), "", None)
 
     def _add_task(self, task: Task) -> None:
         ended, self._ended = self._ended, None

@@ -32,6 +32,18 @@ def in_namespace(segment: Segment, namespace: str, revision: int) -> list[int]:
     return [head.serial for head in _heads(segment, query_of(Filter(namespace)), revision)]
 
 
+def callers(segment: Segment, erasure: Erasure, revision: int) -> list[int]:
+    """Return the serials of the tasks whose model calls an erasure selects by label or namespace.
+    The history need not have the end of these tasks."""
+    query = " AND ".join([term(erasure.namespace, "calls"), *erasure.terms])
+    serials, last = set[int](), revision if erasure.terms or erasure.everything else 0
+    while last > 0:
+        reports, lowest = segment.calls(query, 1, last, _AT_ONCE)
+        serials.update([one.serial for one in reports])
+        last = lowest - 1
+    return sorted(serials)
+
+
 def children(
     segment: Segment, namespace: str, parents: set[int], workflows: list[Head], revision: int
 ) -> list[Head]:

@@ -1,7 +1,8 @@
 """The records of the history, and their encoding.
 
-A record is a finished run, or a lease that ended without finishing its task. Its key is the
-revision at which that happened, so it is the same on every node. A listing reads only the `Head`.
+A record is a finished run, a lease that ended without finishing its task, or a report of model
+calls. Its key is the revision at which that happened, so it is the same on every node. A listing
+reads only the `Head`.
 
 Records are msgpack arrays with a checksum. They outlive upgrades, so fields may only be appended,
 with a default."""
@@ -83,6 +84,22 @@ class Head(NamedTuple):
     parent: int = 0  # the serial of a task
     parent_queue: str = ""
     id: str = ""  # of a workflow
+
+
+class Calls(NamedTuple):
+    """The head of a report of model calls, which has no body. It begins like a `Head`. `root` is
+    the `Ancestor` that started the whole run, and `calls` are `ReportedCall`s."""
+
+    revision: int
+    serial: int
+    namespace: str
+    queue: str
+    type: str
+    labels: Labels
+    token: int
+    at_ms: int
+    root: tuple[str, str, str]
+    calls: Sequence[tuple[Any, ...]]
 
 
 class TaskBody(NamedTuple):

@@ -19,8 +19,8 @@ import msgpack
 from coord.core.history.state import Erasure
 from coord.core.tasks.records import serial_of
 from coord.history.blocks import REACH, heads_in, without
-from coord.history.records import HELD, Copied, DamagedError, Head, Row, sealed, unsealed
-from coord.history.terms import erasure_query, error_terms
+from coord.history.records import HELD, Calls, Copied, DamagedError, Head, Row, sealed, unsealed
+from coord.history.terms import CALLS, erasure_query, error_terms
 from coord.records import NamedTuple
 
 _FORMAT: Final = 2
@@ -40,7 +40,8 @@ _SETTINGS: Final = f"""
     PRAGMA cache_size = -512;
 """
 # `listed` is true for the newest record of a finished run. `search` has its folded errors. The
-# serials of a block are between `serial` and `serial + span`; other records have a `span` of 0.
+# serials of a block are between `serial` and `serial + span`; model calls have a `span` of -1, and
+# other records of 0.
 _SCHEMA: Final = f"""
     BEGIN;
     CREATE TABLE catalog (id INTEGER PRIMARY KEY, stored BLOB);
@@ -139,6 +140,8 @@ class Segment:
         for revision, serial, at_ms, terms, error, head, body, entries, serials in rows:
             search, listed = searched.get(revision), 0 if revision in unlisted else 1
             span = max(serials) - serial if len(serials) > 1 else 0
+            if body is None and CALLS in terms:
+                span = -1
             records += (revision, serial, at_ms, listed, span, bytearray(head))
             records += (bytearray(search) if search else "", error, bytearray(body) if body else "")
             words += (revision, f"{terms} {error_terms(search)}" if search else terms)
@@ -174,9 +177,8 @@ class Segment:
 
     def unlist(self, serials: Iterable[int]) -> None:
         """Hide the records of these runs from listings."""
-        self._db.execute(
-            f"UPDATE records SET listed = 0 WHERE listed AND serial IN {_set(serials)}"
-        )
+        where = f"listed AND span >= 0 AND serial IN {_set(serials)}"
+        self._db.execute(f"UPDATE records SET listed = 0 WHERE {where}")
 
     def erase(self, erasure: Erasure, revision: int) -> bool:
         """Delete the records up to a revision that an erasure names. Return whether there were
@@ -184,13 +186,13 @@ class Segment:
         where = "revision IN (SELECT rowid FROM terms WHERE terms MATCH ?)"
         was_in_block = False
         if serial := serial_of(erasure.task_id):
-            if not any(_is_named(one.head, erasure) for one in self.records_of(serial, 1)):
+            if not any(_is_named(head, erasure) for head in self._any_head(serial)):
                 return False
             for first, head in self._in_blocks(serial):
                 if head.revision <= revision:
                     self._erase_from_block(first, head.revision - first)
                     was_in_block = True
-            where = "serial = ? AND NOT span"
+            where = "serial = ? AND span <= 0"
         where += " AND revision <= ?"
         given = (serial or erasure_query(erasure), revision)
         erased = f"SELECT revision FROM records WHERE {where}"
@@ -204,14 +206,14 @@ class Segment:
         own = [
             serial
             for serial in serials
-            if any(one.head.namespace == namespace for one in self.records_of(serial, 1))
+            if any(head.namespace == namespace for head in self._any_head(serial))
         ]
         for serial in own:
             for first, head in self._in_blocks(serial):
                 if head.revision <= revision:
                     self._erase_from_block(first, head.revision - first)
         records = (
-            f"FROM records WHERE serial IN {_set(own)} AND NOT span AND revision <= {revision}"
+            f"FROM records WHERE serial IN {_set(own)} AND span <= 0 AND revision <= {revision}"
         )
         query = f"SELECT group_concat(revision || ' ' || hex(search)) {records} AND length(search)"
         for key, errors in _numbered(self._one(query)):
@@ -271,7 +273,7 @@ class Segment:
     def earlier_errors(self, serials: Iterable[int]) -> list[tuple[int, bytes]]:
         """Return the serial and the error of each record of these runs."""
         query = "SELECT group_concat(serial || ' ' || hex(error)) FROM records WHERE serial IN "
-        return _numbered(self._one(query + _set(serials)))
+        return _numbered(self._one(f"{query}{_set(serials)} AND span >= 0"))
 
     def revisions_within(self, since_ms: int, until_ms: int) -> tuple[int, int]:
         """Return the first and the last revision of the batches that overlap a period."""
@@ -320,6 +322,26 @@ class Segment:
         found = [Stored(_head(h), _unhexed(e).decode(errors="replace")) for h, _, e in pairs]
         found += [Stored(head, "") for _, head in self._in_blocks(serial)]
         return sorted(found, reverse=True)[:most]
+
+    def calls(self, terms: str, first: int, last: int, most: int) -> tuple[list[Calls], int]:
+        """Like `search`, but return the reports of model calls that match a query for terms."""
+        query = """
+            SELECT count(*), min(candidate), group_concat(CASE WHEN span < 0 THEN hex(head) END)
+            FROM (
+                SELECT rowid AS candidate FROM terms WHERE terms MATCH ? AND rowid BETWEEN ? AND ?
+                ORDER BY rowid DESC LIMIT ?
+            ) LEFT JOIN records ON revision = candidate
+        """
+        count, lowest, found = self._row(query, terms, first, last, most)
+        reports = [Calls(*unsealed(_unhexed(head))) for head in _items(found)]
+        return sorted(reports, reverse=True), lowest if count == most else 0
+
+    def _any_head(self, serial: int) -> Sequence[Head | Calls]:
+        """Return the head of one record of a run, if the segment has any."""
+        query = "SELECT (SELECT head FROM records WHERE serial = ? AND span < 0)"
+        if stored := _blob(self._one(query, serial)):
+            return [Calls(*unsealed(stored))]
+        return [one.head for one in self.records_of(serial, 1)]
 
     def _in_blocks(self, serial: int) -> list[tuple[int, Head]]:
         """Return the key of the block that has a task, and the task's head."""
@@ -454,19 +476,19 @@ def _copied(item: bytes, terms: Mapping[int, str]) -> Copied:
     fields = item.split(b" ")
     revision, serial, at_ms, listed, span = map(int, fields[:5])
     head, search, error, body, held = map(_unhexed, fields[5:])
-    heads, serials = heads_in(unsealed(head)), []
+    stored, serials = unsealed(head), []
     if len(held) % HELD.size:
         raise DamagedError("a list of values is incomplete")
     if body:
         unsealed(body)
         # A block keeps its span when the tasks at its ends are erased.
-        serials = sorted({serial, serial + span, *[one.serial for one in heads]})
+        serials = sorted({serial, serial + span, *[one.serial for one in heads_in(stored)]})
     text = error.decode(errors="replace")
     row = (revision, serial, at_ms, terms[revision], text, head, body or None, held, serials)
     return Copied(row, search, bool(listed))
 
 
-def _is_named(head: Head, erasure: Erasure) -> bool:
+def _is_named(head: Head | Calls, erasure: Erasure) -> bool:
     """Return whether a record is of a task in the namespace and the queue of an erasure."""
     is_here = head.namespace == erasure.namespace
     return is_here and bool(head.queue) and erasure.queue in ("", head.queue)

@@ -17,7 +17,7 @@ import structlog
 from coord.core.history.state import Erasure, HistorySettings
 from coord.core.tasks.records import serial_of
 from coord.history.catalog import Catalog, Extent, Gap, GapReason
-from coord.history.erasing import children, groups, in_namespace, matching
+from coord.history.erasing import callers, children, groups, in_namespace, matching
 from coord.history.records import HELD, Copied, DamagedError, Row
 from coord.history.segment import Segment, is_damage
 from coord.history.terms import folded
@@ -372,11 +372,12 @@ class Store:
         """Return an erasure with the serials of all runs that it covers."""
         if not erasure.follows_links:
             return erasure
+        calling = self._from_all(callers, erasure, revision)
         if erasure.everything:
             everything = self._from_all(in_namespace, erasure.namespace, revision)
-            return erasure._replace(serials=tuple(everything))
+            return erasure._replace(serials=(*everything, *calling))
         heads, serials = self._from_all(matching, erasure, revision), set[int]()
-        while new := {*erasure.serials, *[head.serial for head in heads]} - serials:
+        while new := {*erasure.serials, *calling, *[head.serial for head in heads]} - serials:
             serials |= new
             workflows = [head for head in heads if head.serial in new and not head.queue]
             heads = self._from_all(children, erasure.namespace, new, workflows, revision)

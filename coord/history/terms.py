@@ -15,6 +15,9 @@ from coord.core.history.state import term as term  # noqa: PLC0414 - exported
 from coord.history.records import STATES, TASK
 from coord.records import NamedTuple
 
+CALLS: Final = term("calls")
+"""Marks the records of model calls, also in copies."""
+
 _HAS_ERROR: Final = "e"
 _MAX_TRIGRAMS: Final = 32  # of one query; the candidates are compared with the whole text anyway
 _MAX_CACHED_LINE: Final = 256

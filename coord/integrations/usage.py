@@ -1,4 +1,4 @@
-"""Token usage and rate-limit errors of model clients, translated for the cluster.
+"""Token usage, prices and rate-limit errors of model clients, translated for the cluster.
 
 The adapters use this module, and so can a handler that calls `openai` or `anthropic` directly. It
 imports neither client.
@@ -11,11 +11,23 @@ import math
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from agentnode import AsyncTaskContext, Overloaded, TaskContext
+from coord.client.durations import Duration
+from coord.integrations.model_calls.prices import set_price
+from coord.integrations.model_calls.recording import record, usage_in
+from coord.integrations.model_calls.tokens import counts_of, field
 
-__all__ = ["Budgets", "Tokens", "charge_usage", "check_budgets", "overloaded", "rate_limits"]
+__all__ = [
+    "Budgets",
+    "Tokens",
+    "charge_usage",
+    "check_budgets",
+    "overloaded",
+    "rate_limits",
+    "set_price",
+]
 
 _CLIENTS: Final = ("openai", "anthropic")
 _OVERLOAD_STATUSES: Final = (429, 529)
@@ -30,8 +42,6 @@ OVERLOAD_CODES: Final = (
 _NO_CREDIT: Final = ("insufficient_quota", "enforced_spend_limit_reached")
 _MAX_RETRY_AFTER_MS: Final = 86_400_000
 _MAX_CAUSES: Final = 16
-# Anthropic counts cached input separately; the others include it.
-_CACHED_INPUT: Final = ("cache_creation_input_tokens", "cache_read_input_tokens")
 
 
 class Tokens(NamedTuple):
@@ -65,17 +75,32 @@ def check_budgets(budget: Budgets) -> Budgets:
     return budget
 
 
-def charge_usage(ctx: AsyncTaskContext | TaskContext, budget: Budgets, usage: object) -> None:
-    """Charge the usage that a model call reported. Call this in the step that made the call, so
-    that a replay does not charge it again.
+def charge_usage(
+    ctx: AsyncTaskContext | TaskContext,
+    budget: Budgets,
+    usage: object,
+    *,
+    model: str = "",
+    provider: str = "",
+    latency_ms: Duration | None = None,
+) -> None:
+    """Record a model call with its price, and charge it to `budget` unless that is None. Call this
+    in the step that made the call, so that a replay does not count it again.
 
-    `usage` is the usage object of a client or framework, or its dictionary form. If it is None or
-    reports no tokens, nothing is charged, and the task's estimate stands. Prices are rounded up.
+    `usage` is the response of a client or framework, or only its usage, as an object or a
+    dictionary. A usage does not name its model, so pass `model` with it. `provider` selects the
+    price list; the default is the model's maker. `latency_ms` defaults to the time since the step
+    began, or since its previous call.
+
+    If `usage` is None or reports no tokens, the call is unpriced, nothing is charged, and the
+    task's estimate stands. Charges are rounded up.
     """
     check_budgets(budget)
-    if budget is None or usage is None:
+    record(ctx, usage, model, provider, latency_ms)
+    if budget is None:
         return
-    tokens = _tokens_of(usage)
+    counts = counts_of(usage_in(usage))
+    tokens = Tokens(counts["input_tokens"], counts["output_tokens"])
     if not tokens.total:
         return
     if isinstance(budget, str):
@@ -83,27 +108,6 @@ def charge_usage(ctx: AsyncTaskContext | TaskContext, budget: Budgets, usage: ob
         return
     for name, price in budget.items():
         ctx.charge(name, math.ceil(price(tokens)))
-
-
-def _tokens_of(usage: object) -> Tokens:
-    def count(*names: str) -> int:
-        return sum(int(_field(usage, name) or 0) for name in names)
-
-    # A gateway may add Anthropic's cache fields to `prompt_tokens`, which already includes them.
-    read = count("prompt_tokens") or count("input_tokens", *_CACHED_INPUT)
-    written = count("output_tokens") or count("completion_tokens")
-    # Some providers report reasoning tokens only in the total. They are billed as output.
-    written = max(written, count("total_tokens") - read)
-    # Anthropic bills every iteration, but leaves some, such as compaction, out of the top level.
-    iterations = _field(usage, "iterations")
-    parts = [_tokens_of(one) for one in iterations] if isinstance(iterations, list) else []
-    return Tokens(
-        max(read, sum(one.input for one in parts)), max(written, sum(one.output for one in parts))
-    )
-
-
-def _field(value: object, name: str) -> Any:
-    return value.get(name) if isinstance(value, Mapping) else getattr(value, name, None)
 
 
 def overloaded(error: BaseException) -> Overloaded | None:
@@ -146,7 +150,7 @@ def _is_overload(error: BaseException) -> bool:
     body = getattr(error, "body", None)
     parts = (body, body.get("error")) if isinstance(body, Mapping) else ()  # Anthropic nests it
     codes = [one.get(key) for one in parts if isinstance(one, Mapping) for key in ("code", "type")]
-    codes += [_field(_field(one, "details"), "error_code") for one in parts]
+    codes += [field(field(one, "details"), "error_code") for one in parts]
     if any(code in _NO_CREDIT for code in codes):
         return False
     has_code = any(code in OVERLOAD_CODES for code in codes)

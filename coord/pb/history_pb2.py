@@ -15,10 +15,11 @@ _sym_db = _symbol_database.Default()
 
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
+from coord.pb import scheduling_pb2 as coord_dot_v1_dot_scheduling__pb2
 from coord.pb import workflow_pb2 as coord_dot_v1_dot_workflow__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/history.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\x1a\x17\x63oord/v1/workflow.proto\"\xc7\x02\n\x03Run\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\x12\x0c\n\x04type\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12)\n\x06labels\x18\x06 \x03(\x0b\x32\x19.coord.v1.Run.LabelsEntry\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x19\n\x11submitted_unix_ms\x18\x08 \x01(\x04\x12\x18\n\x10\x66inished_unix_ms\x18\t \x01(\x04\x12\x0f\n\x07\x61ttempt\x18\n \x01(\r\x12\x13\n\x0bworkflow_id\x18\x0b \x01(\t\x12\x0c\n\x04node\x18\x0c \x01(\t\x12\x16\n\x0eparent_task_id\x18\r \x01(\t\x12\x10\n\x08revision\x18\x0e \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf7\x01\n\nRunAttempt\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0e\n\x06worker\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x17\n\x0fstarted_unix_ms\x18\x04 \x01(\x04\x12\x15\n\rended_unix_ms\x18\x05 \x01(\x04\x12\x0f\n\x07outcome\x18\x06 \x01(\t\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x32\n\x07\x63harges\x18\x08 \x03(\x0b\x32!.coord.v1.RunAttempt.ChargesEntry\x1a.\n\x0c\x43hargesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"F\n\nHistoryGap\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x04\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x04\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xc4\x02\n\x0fListRunsRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x0e\n\x06states\x18\x04 \x03(\t\x12\x35\n\x06labels\x18\x05 \x03(\x0b\x32%.coord.v1.ListRunsRequest.LabelsEntry\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x07 \x01(\x04\x12\x15\n\runtil_unix_ms\x18\x08 \x01(\x04\x12\x13\n\x0bworkflow_id\x18\t \x01(\t\x12\x16\n\x0eparent_task_id\x18\n \x01(\t\x12\r\n\x05limit\x18\x0b \x01(\r\x12\x17\n\x0f\x62\x65\x66ore_revision\x18\x0c \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xac\x01\n\x10ListRunsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x1b\n\x04runs\x18\x02 \x03(\x0b\x32\r.coord.v1.Run\x12\x1c\n\x14next_before_revision\x18\x03 \x01(\x04\x12\"\n\x04gaps\x18\x04 \x03(\x0b\x32\x14.coord.v1.HistoryGap\x12\x0f\n\x07\x65nabled\x18\x05 \x01(\x08\"\x87\x01\n\rGetRunRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x13\n\x0bomit_values\x18\x03 \x01(\x08\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x15\n\rattempts_only\x18\x05 \x01(\x08\x12\x14\n\x0bkeep_inputs\x18\xb0\x04 \x01(\x08\"\xd4\x03\n\x0eGetRunResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x1a\n\x03run\x18\x02 \x01(\x0b\x32\r.coord.v1.Run\x12\r\n\x05input\x18\x03 \x01(\x0c\x12\x0e\n\x06result\x18\x04 \x01(\x0c\x12&\n\x08\x61ttempts\x18\x05 \x03(\x0b\x32\x14.coord.v1.RunAttempt\x12%\n\x05steps\x18\x06 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12\x36\n\x07\x63harges\x18\x07 \x03(\x0b\x32%.coord.v1.GetRunResponse.ChargesEntry\x12\x17\n\x0fidempotency_key\x18\x08 \x01(\t\x12(\n\x08workflow\x18\t \x01(\x0b\x32\x16.coord.v1.WorkflowInfo\x12%\n\x05nodes\x18\n \x03(\x0b\x32\x16.coord.v1.WorkflowNode\x12\'\n\x06\x65vents\x18\x0b \x03(\x0b\x32\x17.coord.v1.WorkflowEvent\x12\x13\n\x0bnext_offset\x18\x0c \x01(\x04\x1a.\n\x0c\x43hargesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x16\n\x14HistoryStatusRequest\"\xf9\x01\n\x15HistoryStatusResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x03 \x01(\x04\x12\x14\n\x0c\x62udget_bytes\x18\x04 \x01(\x04\x12\x17\n\x0f\x65xcluded_queues\x18\x05 \x03(\t\x12\x16\n\x0e\x64\x61tabase_bytes\x18\x06 \x01(\x04\x12\x13\n\x0bvalue_bytes\x18\x07 \x01(\x04\x12\"\n\x04gaps\x18\x08 \x03(\x0b\x32\x14.coord.v1.HistoryGap\x12\x0f\n\x07problem\x18\t \x01(\t\"\xbc\x01\n\x17\x43onfigureHistoryRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x14\n\x07\x65nabled\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x19\n\x0cretention_ms\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12\x19\n\x0c\x62udget_bytes\x18\x04 \x01(\x04H\x02\x88\x01\x01\x42\n\n\x08_enabledB\x0f\n\r_retention_msB\x0f\n\r_budget_bytes\"D\n\x18\x43onfigureHistoryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"a\n\x16SetQueueHistoryRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\"C\n\x17SetQueueHistoryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"~\n\x10\x45raseRunsRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\r\n\x05queue\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\"=\n\x11\x45raseRunsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader2\xb4\x03\n\x07History\x12=\n\x04List\x12\x19.coord.v1.ListRunsRequest\x1a\x1a.coord.v1.ListRunsResponse\x12\x38\n\x03Get\x12\x17.coord.v1.GetRunRequest\x1a\x18.coord.v1.GetRunResponse\x12I\n\x06Status\x12\x1e.coord.v1.HistoryStatusRequest\x1a\x1f.coord.v1.HistoryStatusResponse\x12R\n\tConfigure\x12!.coord.v1.ConfigureHistoryRequest\x1a\".coord.v1.ConfigureHistoryResponse\x12O\n\x08SetQueue\x12 .coord.v1.SetQueueHistoryRequest\x1a!.coord.v1.SetQueueHistoryResponse\x12@\n\x05\x45rase\x12\x1a.coord.v1.EraseRunsRequest\x1a\x1b.coord.v1.EraseRunsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/history.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\x1a\x19\x63oord/v1/scheduling.proto\x1a\x17\x63oord/v1/workflow.proto\"\xc7\x02\n\x03Run\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\x12\x0c\n\x04type\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12)\n\x06labels\x18\x06 \x03(\x0b\x32\x19.coord.v1.Run.LabelsEntry\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x19\n\x11submitted_unix_ms\x18\x08 \x01(\x04\x12\x18\n\x10\x66inished_unix_ms\x18\t \x01(\x04\x12\x0f\n\x07\x61ttempt\x18\n \x01(\r\x12\x13\n\x0bworkflow_id\x18\x0b \x01(\t\x12\x0c\n\x04node\x18\x0c \x01(\t\x12\x16\n\x0eparent_task_id\x18\r \x01(\t\x12\x10\n\x08revision\x18\x0e \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf7\x01\n\nRunAttempt\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0e\n\x06worker\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x17\n\x0fstarted_unix_ms\x18\x04 \x01(\x04\x12\x15\n\rended_unix_ms\x18\x05 \x01(\x04\x12\x0f\n\x07outcome\x18\x06 \x01(\t\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x32\n\x07\x63harges\x18\x08 \x03(\x0b\x32!.coord.v1.RunAttempt.ChargesEntry\x1a.\n\x0c\x43hargesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"F\n\nHistoryGap\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x04\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x04\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xc4\x02\n\x0fListRunsRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x0e\n\x06states\x18\x04 \x03(\t\x12\x35\n\x06labels\x18\x05 \x03(\x0b\x32%.coord.v1.ListRunsRequest.LabelsEntry\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x07 \x01(\x04\x12\x15\n\runtil_unix_ms\x18\x08 \x01(\x04\x12\x13\n\x0bworkflow_id\x18\t \x01(\t\x12\x16\n\x0eparent_task_id\x18\n \x01(\t\x12\r\n\x05limit\x18\x0b \x01(\r\x12\x17\n\x0f\x62\x65\x66ore_revision\x18\x0c \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xac\x01\n\x10ListRunsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x1b\n\x04runs\x18\x02 \x03(\x0b\x32\r.coord.v1.Run\x12\x1c\n\x14next_before_revision\x18\x03 \x01(\x04\x12\"\n\x04gaps\x18\x04 \x03(\x0b\x32\x14.coord.v1.HistoryGap\x12\x0f\n\x07\x65nabled\x18\x05 \x01(\x08\"\x87\x01\n\rGetRunRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x13\n\x0bomit_values\x18\x03 \x01(\x08\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\x15\n\rattempts_only\x18\x05 \x01(\x08\x12\x14\n\x0bkeep_inputs\x18\xb0\x04 \x01(\x08\"\xd4\x03\n\x0eGetRunResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x1a\n\x03run\x18\x02 \x01(\x0b\x32\r.coord.v1.Run\x12\r\n\x05input\x18\x03 \x01(\x0c\x12\x0e\n\x06result\x18\x04 \x01(\x0c\x12&\n\x08\x61ttempts\x18\x05 \x03(\x0b\x32\x14.coord.v1.RunAttempt\x12%\n\x05steps\x18\x06 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12\x36\n\x07\x63harges\x18\x07 \x03(\x0b\x32%.coord.v1.GetRunResponse.ChargesEntry\x12\x17\n\x0fidempotency_key\x18\x08 \x01(\t\x12(\n\x08workflow\x18\t \x01(\x0b\x32\x16.coord.v1.WorkflowInfo\x12%\n\x05nodes\x18\n \x03(\x0b\x32\x16.coord.v1.WorkflowNode\x12\'\n\x06\x65vents\x18\x0b \x03(\x0b\x32\x17.coord.v1.WorkflowEvent\x12\x13\n\x0bnext_offset\x18\x0c \x01(\x04\x1a.\n\x0c\x43hargesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\xcf\x02\n\x0eGetCostRequest\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x34\n\x06labels\x18\x03 \x03(\x0b\x32$.coord.v1.GetCostRequest.LabelsEntry\x12\x15\n\rsince_unix_ms\x18\x04 \x01(\x04\x12\x15\n\runtil_unix_ms\x18\x05 \x01(\x04\x12\x0f\n\x07task_id\x18\x06 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x07 \x01(\t\x12\x18\n\x10omit_descendants\x18\x08 \x01(\x08\x12\x13\n\x0binterval_ms\x18\t \x01(\x04\x12\x12\n\nlist_calls\x18\n \x01(\x08\x12\r\n\x05limit\x18\x0b \x01(\r\x12\x17\n\x0f\x62\x65\x66ore_revision\x18\x0c \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xd1\x01\n\x04\x43ost\x12\r\n\x05\x63\x61lls\x18\x01 \x01(\x04\x12\x16\n\x0eunpriced_calls\x18\x02 \x01(\x04\x12\x14\n\x0cinput_tokens\x18\x03 \x01(\x04\x12\x15\n\routput_tokens\x18\x04 \x01(\x04\x12\x19\n\x11\x63\x61\x63he_read_tokens\x18\x05 \x01(\x04\x12\x1a\n\x12\x63\x61\x63he_write_tokens\x18\x06 \x01(\x04\x12\x18\n\x10reasoning_tokens\x18\x07 \x01(\x04\x12\x12\n\nlatency_ms\x18\x08 \x01(\x04\x12\x10\n\x08nano_usd\x18\t \x01(\x04\"G\n\tCostGroup\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07unix_ms\x18\x02 \x01(\x04\x12\x1c\n\x04\x63ost\x18\x03 \x01(\x0b\x32\x0e.coord.v1.Cost\"o\n\x11RecordedModelCall\x12!\n\x04\x63\x61ll\x18\x01 \x01(\x0b\x32\x13.coord.v1.ModelCall\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0f\n\x07unix_ms\x18\x04 \x01(\x04\"\x8c\x02\n\x0fGetCostResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x06groups\x18\x02 \x03(\x0b\x32\x13.coord.v1.CostGroup\x12*\n\x05\x63\x61lls\x18\x03 \x03(\x0b\x32\x1b.coord.v1.RecordedModelCall\x12\x1c\n\x14next_before_revision\x18\x04 \x01(\x04\x12\"\n\x04gaps\x18\x05 \x03(\x0b\x32\x14.coord.v1.HistoryGap\x12\x0f\n\x07\x65nabled\x18\x06 \x01(\x08\x12\x17\n\x0f\x65xcluded_queues\x18\x07 \x03(\t\x12\x12\n\nrestricted\x18\x08 \x01(\x08\"\x16\n\x14HistoryStatusRequest\"\xf9\x01\n\x15HistoryStatusResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x03 \x01(\x04\x12\x14\n\x0c\x62udget_bytes\x18\x04 \x01(\x04\x12\x17\n\x0f\x65xcluded_queues\x18\x05 \x03(\t\x12\x16\n\x0e\x64\x61tabase_bytes\x18\x06 \x01(\x04\x12\x13\n\x0bvalue_bytes\x18\x07 \x01(\x04\x12\"\n\x04gaps\x18\x08 \x03(\x0b\x32\x14.coord.v1.HistoryGap\x12\x0f\n\x07problem\x18\t \x01(\t\"\xbc\x01\n\x17\x43onfigureHistoryRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x14\n\x07\x65nabled\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x19\n\x0cretention_ms\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12\x19\n\x0c\x62udget_bytes\x18\x04 \x01(\x04H\x02\x88\x01\x01\x42\n\n\x08_enabledB\x0f\n\r_retention_msB\x0f\n\r_budget_bytes\"D\n\x18\x43onfigureHistoryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"a\n\x16SetQueueHistoryRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x03 \x01(\x08\"C\n\x17SetQueueHistoryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"~\n\x10\x45raseRunsRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\r\n\x05queue\x18\x04 \x01(\t\x12\x0c\n\x04name\x18\x05 \x01(\t\"=\n\x11\x45raseRunsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader2\xf4\x03\n\x07History\x12=\n\x04List\x12\x19.coord.v1.ListRunsRequest\x1a\x1a.coord.v1.ListRunsResponse\x12\x38\n\x03Get\x12\x17.coord.v1.GetRunRequest\x1a\x18.coord.v1.GetRunResponse\x12>\n\x07GetCost\x12\x18.coord.v1.GetCostRequest\x1a\x19.coord.v1.GetCostResponse\x12I\n\x06Status\x12\x1e.coord.v1.HistoryStatusRequest\x1a\x1f.coord.v1.HistoryStatusResponse\x12R\n\tConfigure\x12!.coord.v1.ConfigureHistoryRequest\x1a\".coord.v1.ConfigureHistoryResponse\x12O\n\x08SetQueue\x12 .coord.v1.SetQueueHistoryRequest\x1a!.coord.v1.SetQueueHistoryResponse\x12@\n\x05\x45rase\x12\x1a.coord.v1.EraseRunsRequest\x1a\x1b.coord.v1.EraseRunsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,44 +34,58 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTRUNSREQUEST_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_GETRUNRESPONSE_CHARGESENTRY']._loaded_options = None
   _globals['_GETRUNRESPONSE_CHARGESENTRY']._serialized_options = b'8\001'
-  _globals['_RUN']._serialized_start=109
-  _globals['_RUN']._serialized_end=436
-  _globals['_RUN_LABELSENTRY']._serialized_start=391
-  _globals['_RUN_LABELSENTRY']._serialized_end=436
-  _globals['_RUNATTEMPT']._serialized_start=439
-  _globals['_RUNATTEMPT']._serialized_end=686
-  _globals['_RUNATTEMPT_CHARGESENTRY']._serialized_start=640
-  _globals['_RUNATTEMPT_CHARGESENTRY']._serialized_end=686
-  _globals['_HISTORYGAP']._serialized_start=688
-  _globals['_HISTORYGAP']._serialized_end=758
-  _globals['_LISTRUNSREQUEST']._serialized_start=761
-  _globals['_LISTRUNSREQUEST']._serialized_end=1085
-  _globals['_LISTRUNSREQUEST_LABELSENTRY']._serialized_start=391
-  _globals['_LISTRUNSREQUEST_LABELSENTRY']._serialized_end=436
-  _globals['_LISTRUNSRESPONSE']._serialized_start=1088
-  _globals['_LISTRUNSRESPONSE']._serialized_end=1260
-  _globals['_GETRUNREQUEST']._serialized_start=1263
-  _globals['_GETRUNREQUEST']._serialized_end=1398
-  _globals['_GETRUNRESPONSE']._serialized_start=1401
-  _globals['_GETRUNRESPONSE']._serialized_end=1869
-  _globals['_GETRUNRESPONSE_CHARGESENTRY']._serialized_start=640
-  _globals['_GETRUNRESPONSE_CHARGESENTRY']._serialized_end=686
-  _globals['_HISTORYSTATUSREQUEST']._serialized_start=1871
-  _globals['_HISTORYSTATUSREQUEST']._serialized_end=1893
-  _globals['_HISTORYSTATUSRESPONSE']._serialized_start=1896
-  _globals['_HISTORYSTATUSRESPONSE']._serialized_end=2145
-  _globals['_CONFIGUREHISTORYREQUEST']._serialized_start=2148
-  _globals['_CONFIGUREHISTORYREQUEST']._serialized_end=2336
-  _globals['_CONFIGUREHISTORYRESPONSE']._serialized_start=2338
-  _globals['_CONFIGUREHISTORYRESPONSE']._serialized_end=2406
-  _globals['_SETQUEUEHISTORYREQUEST']._serialized_start=2408
-  _globals['_SETQUEUEHISTORYREQUEST']._serialized_end=2505
-  _globals['_SETQUEUEHISTORYRESPONSE']._serialized_start=2507
-  _globals['_SETQUEUEHISTORYRESPONSE']._serialized_end=2574
-  _globals['_ERASERUNSREQUEST']._serialized_start=2576
-  _globals['_ERASERUNSREQUEST']._serialized_end=2702
-  _globals['_ERASERUNSRESPONSE']._serialized_start=2704
-  _globals['_ERASERUNSRESPONSE']._serialized_end=2765
-  _globals['_HISTORY']._serialized_start=2768
-  _globals['_HISTORY']._serialized_end=3204
+  _globals['_GETCOSTREQUEST_LABELSENTRY']._loaded_options = None
+  _globals['_GETCOSTREQUEST_LABELSENTRY']._serialized_options = b'8\001'
+  _globals['_RUN']._serialized_start=136
+  _globals['_RUN']._serialized_end=463
+  _globals['_RUN_LABELSENTRY']._serialized_start=418
+  _globals['_RUN_LABELSENTRY']._serialized_end=463
+  _globals['_RUNATTEMPT']._serialized_start=466
+  _globals['_RUNATTEMPT']._serialized_end=713
+  _globals['_RUNATTEMPT_CHARGESENTRY']._serialized_start=667
+  _globals['_RUNATTEMPT_CHARGESENTRY']._serialized_end=713
+  _globals['_HISTORYGAP']._serialized_start=715
+  _globals['_HISTORYGAP']._serialized_end=785
+  _globals['_LISTRUNSREQUEST']._serialized_start=788
+  _globals['_LISTRUNSREQUEST']._serialized_end=1112
+  _globals['_LISTRUNSREQUEST_LABELSENTRY']._serialized_start=418
+  _globals['_LISTRUNSREQUEST_LABELSENTRY']._serialized_end=463
+  _globals['_LISTRUNSRESPONSE']._serialized_start=1115
+  _globals['_LISTRUNSRESPONSE']._serialized_end=1287
+  _globals['_GETRUNREQUEST']._serialized_start=1290
+  _globals['_GETRUNREQUEST']._serialized_end=1425
+  _globals['_GETRUNRESPONSE']._serialized_start=1428
+  _globals['_GETRUNRESPONSE']._serialized_end=1896
+  _globals['_GETRUNRESPONSE_CHARGESENTRY']._serialized_start=667
+  _globals['_GETRUNRESPONSE_CHARGESENTRY']._serialized_end=713
+  _globals['_GETCOSTREQUEST']._serialized_start=1899
+  _globals['_GETCOSTREQUEST']._serialized_end=2234
+  _globals['_GETCOSTREQUEST_LABELSENTRY']._serialized_start=418
+  _globals['_GETCOSTREQUEST_LABELSENTRY']._serialized_end=463
+  _globals['_COST']._serialized_start=2237
+  _globals['_COST']._serialized_end=2446
+  _globals['_COSTGROUP']._serialized_start=2448
+  _globals['_COSTGROUP']._serialized_end=2519
+  _globals['_RECORDEDMODELCALL']._serialized_start=2521
+  _globals['_RECORDEDMODELCALL']._serialized_end=2632
+  _globals['_GETCOSTRESPONSE']._serialized_start=2635
+  _globals['_GETCOSTRESPONSE']._serialized_end=2903
+  _globals['_HISTORYSTATUSREQUEST']._serialized_start=2905
+  _globals['_HISTORYSTATUSREQUEST']._serialized_end=2927
+  _globals['_HISTORYSTATUSRESPONSE']._serialized_start=2930
+  _globals['_HISTORYSTATUSRESPONSE']._serialized_end=3179
+  _globals['_CONFIGUREHISTORYREQUEST']._serialized_start=3182
+  _globals['_CONFIGUREHISTORYREQUEST']._serialized_end=3370
+  _globals['_CONFIGUREHISTORYRESPONSE']._serialized_start=3372
+  _globals['_CONFIGUREHISTORYRESPONSE']._serialized_end=3440
+  _globals['_SETQUEUEHISTORYREQUEST']._serialized_start=3442
+  _globals['_SETQUEUEHISTORYREQUEST']._serialized_end=3539
+  _globals['_SETQUEUEHISTORYRESPONSE']._serialized_start=3541
+  _globals['_SETQUEUEHISTORYRESPONSE']._serialized_end=3608
+  _globals['_ERASERUNSREQUEST']._serialized_start=3610
+  _globals['_ERASERUNSREQUEST']._serialized_end=3736
+  _globals['_ERASERUNSRESPONSE']._serialized_start=3738
+  _globals['_ERASERUNSRESPONSE']._serialized_end=3799
+  _globals['_HISTORY']._serialized_start=3802
+  _globals['_HISTORY']._serialized_end=4302
 # @@protoc_insertion_point(module_scope)

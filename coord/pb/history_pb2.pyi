@@ -1,5 +1,6 @@
 from coord.pb import common_pb2 as _common_pb2
 from coord.pb import journal_pb2 as _journal_pb2
+from coord.pb import scheduling_pb2 as _scheduling_pb2
 from coord.pb import workflow_pb2 as _workflow_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -183,6 +184,105 @@ class GetRunResponse(_message.Message):
     events: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.WorkflowEvent]
     next_offset: int
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ...) -> None: ...
+
+class GetCostRequest(_message.Message):
+    __slots__ = ("by", "queue", "labels", "since_unix_ms", "until_unix_ms", "task_id", "workflow_id", "omit_descendants", "interval_ms", "list_calls", "limit", "before_revision")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    BY_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    OMIT_DESCENDANTS_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    LIST_CALLS_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    by: str
+    queue: str
+    labels: _containers.ScalarMap[str, str]
+    since_unix_ms: int
+    until_unix_ms: int
+    task_id: str
+    workflow_id: str
+    omit_descendants: bool
+    interval_ms: int
+    list_calls: bool
+    limit: int
+    before_revision: int
+    def __init__(self, by: _Optional[str] = ..., queue: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_descendants: bool = ..., interval_ms: _Optional[int] = ..., list_calls: bool = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
+
+class Cost(_message.Message):
+    __slots__ = ("calls", "unpriced_calls", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd")
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    UNPRICED_CALLS_FIELD_NUMBER: _ClassVar[int]
+    INPUT_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    OUTPUT_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_READ_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_WRITE_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    REASONING_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    LATENCY_MS_FIELD_NUMBER: _ClassVar[int]
+    NANO_USD_FIELD_NUMBER: _ClassVar[int]
+    calls: int
+    unpriced_calls: int
+    input_tokens: int
+    output_tokens: int
+    cache_read_tokens: int
+    cache_write_tokens: int
+    reasoning_tokens: int
+    latency_ms: int
+    nano_usd: int
+    def __init__(self, calls: _Optional[int] = ..., unpriced_calls: _Optional[int] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ...) -> None: ...
+
+class CostGroup(_message.Message):
+    __slots__ = ("key", "unix_ms", "cost")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    COST_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    unix_ms: int
+    cost: Cost
+    def __init__(self, key: _Optional[str] = ..., unix_ms: _Optional[int] = ..., cost: _Optional[_Union[Cost, _Mapping]] = ...) -> None: ...
+
+class RecordedModelCall(_message.Message):
+    __slots__ = ("call", "task_id", "fencing_token", "unix_ms")
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    call: _scheduling_pb2.ModelCall
+    task_id: str
+    fencing_token: int
+    unix_ms: int
+    def __init__(self, call: _Optional[_Union[_scheduling_pb2.ModelCall, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., unix_ms: _Optional[int] = ...) -> None: ...
+
+class GetCostResponse(_message.Message):
+    __slots__ = ("header", "groups", "calls", "next_before_revision", "gaps", "enabled", "excluded_queues", "restricted")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    GAPS_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    EXCLUDED_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    RESTRICTED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    groups: _containers.RepeatedCompositeFieldContainer[CostGroup]
+    calls: _containers.RepeatedCompositeFieldContainer[RecordedModelCall]
+    next_before_revision: int
+    gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
+    enabled: bool
+    excluded_queues: _containers.RepeatedScalarFieldContainer[str]
+    restricted: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., calls: _Optional[_Iterable[_Union[RecordedModelCall, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ..., excluded_queues: _Optional[_Iterable[str]] = ..., restricted: bool = ...) -> None: ...
 
 class HistoryStatusRequest(_message.Message):
     __slots__ = ()

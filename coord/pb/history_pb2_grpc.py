@@ -45,6 +45,11 @@ class HistoryStub(object):
                 request_serializer=coord_dot_v1_dot_history__pb2.GetRunRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_history__pb2.GetRunResponse.FromString,
                 _registered_method=True)
+        self.GetCost = channel.unary_unary(
+                '/coord.v1.History/GetCost',
+                request_serializer=coord_dot_v1_dot_history__pb2.GetCostRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_history__pb2.GetCostResponse.FromString,
+                _registered_method=True)
         self.Status = channel.unary_unary(
                 '/coord.v1.History/Status',
                 request_serializer=coord_dot_v1_dot_history__pb2.HistoryStatusRequest.SerializeToString,
@@ -80,6 +85,13 @@ class HistoryServicer(object):
 
     def Get(self, request, context):
         """Returns one run with its input, result, attempts and steps, or nodes and events.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetCost(self, request, context):
+        """Adds up or lists model calls, including those of unfinished runs, one page at a time.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -125,6 +137,11 @@ def add_HistoryServicer_to_server(servicer, server):
                     servicer.Get,
                     request_deserializer=coord_dot_v1_dot_history__pb2.GetRunRequest.FromString,
                     response_serializer=coord_dot_v1_dot_history__pb2.GetRunResponse.SerializeToString,
+            ),
+            'GetCost': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetCost,
+                    request_deserializer=coord_dot_v1_dot_history__pb2.GetCostRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_history__pb2.GetCostResponse.SerializeToString,
             ),
             'Status': grpc.unary_unary_rpc_method_handler(
                     servicer.Status,
@@ -202,6 +219,33 @@ class History(object):
             '/coord.v1.History/Get',
             coord_dot_v1_dot_history__pb2.GetRunRequest.SerializeToString,
             coord_dot_v1_dot_history__pb2.GetRunResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetCost(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.History/GetCost',
+            coord_dot_v1_dot_history__pb2.GetCostRequest.SerializeToString,
+            coord_dot_v1_dot_history__pb2.GetCostResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -251,7 +251,7 @@ class ReturnLimitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class Charges(_message.Message):
-    __slots__ = ("new", "replayed")
+    __slots__ = ("new", "replayed", "calls")
     class NewEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -268,9 +268,39 @@ class Charges(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     NEW_FIELD_NUMBER: _ClassVar[int]
     REPLAYED_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
     new: _containers.ScalarMap[str, int]
     replayed: _containers.ScalarMap[str, int]
-    def __init__(self, new: _Optional[_Mapping[str, int]] = ..., replayed: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    calls: _containers.RepeatedCompositeFieldContainer[ModelCall]
+    def __init__(self, new: _Optional[_Mapping[str, int]] = ..., replayed: _Optional[_Mapping[str, int]] = ..., calls: _Optional[_Iterable[_Union[ModelCall, _Mapping]]] = ...) -> None: ...
+
+class ModelCall(_message.Message):
+    __slots__ = ("number", "replayed", "step", "model", "provider", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    REPLAYED_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    MODEL_FIELD_NUMBER: _ClassVar[int]
+    PROVIDER_FIELD_NUMBER: _ClassVar[int]
+    INPUT_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    OUTPUT_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_READ_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_WRITE_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    REASONING_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    LATENCY_MS_FIELD_NUMBER: _ClassVar[int]
+    NANO_USD_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    replayed: bool
+    step: str
+    model: str
+    provider: str
+    input_tokens: int
+    output_tokens: int
+    cache_read_tokens: int
+    cache_write_tokens: int
+    reasoning_tokens: int
+    latency_ms: int
+    nano_usd: int
+    def __init__(self, number: _Optional[int] = ..., replayed: bool = ..., step: _Optional[str] = ..., model: _Optional[str] = ..., provider: _Optional[str] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ...) -> None: ...
 
 class ChargeRequest(_message.Message):
     __slots__ = ("header", "task_id", "fencing_token", "charges")

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from opentelemetry import context, trace
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-Attributes = Mapping[str, str | int | bool]
+Attributes = Mapping[str, str | float | bool]
 
 _W3C: Final = TraceContextTextMapPropagator()
 _MAX_DESCRIPTION: Final = 1_000

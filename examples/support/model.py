@@ -11,9 +11,10 @@ import os
 from typing import Any
 
 from agentnode import Context
-from coord.integrations.usage import charge_usage, rate_limits
+from coord.integrations.usage import charge_usage, rate_limits, set_price
 
 BUDGET = "support/budget"  # the budget of the running `support` workflow
+set_price("scripted", input=3, output=15)  # $ per million tokens; real models have list prices
 
 Message = dict[str, Any]
 
@@ -42,7 +43,7 @@ async def ask(ctx: Context, messages: list[Message], **options: Any) -> Message:
     async def call_model(messages: list[Message]) -> Message:
         with rate_limits():
             response = await create(messages, **options)
-        charge_usage(ctx, BUDGET, response.usage)
+        charge_usage(ctx, BUDGET, response)
         reply = response.choices[0].message.to_dict()
         return {name: reply[name] for name in ("role", "content", "tool_calls") if reply.get(name)}
 
@@ -62,7 +63,7 @@ async def stream(ctx: Context, messages: list[Message]) -> str:
                     if chunk.choices and (token := chunk.choices[0].delta.content):
                         ctx.emit(token)
                         text += token
-        charge_usage(ctx, BUDGET, usage)
+        charge_usage(ctx, BUDGET, usage, model=os.environ["SUPPORT_MODEL"])
         return text
 
     return await ctx.step(stream_model, messages)

@@ -47,6 +47,11 @@ async def leaks_a_child(original, ctx, function, *args):
 
 # For each law: a case, a function of the product, and its replacement, which gets the original.
 BUGS = {
+    "each_model_call_is_recorded_once": (
+        "submit+budget+crash",
+        "coord.core.tasks.attempts.spending.Spending.count_calls",
+        lambda original, *args: 2 * original(*args),
+    ),
     "every_order_is_answered": (
         "child+crash",
         f"{FAMILY}.child_ended",

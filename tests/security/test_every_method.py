@@ -146,6 +146,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Blobs/Delete": ("worker", {"name": "b"}),
     "coord.v1.History/List": ("reader", {}),
     "coord.v1.History/Get": ("reader", {"task_id": "t1"}),
+    "coord.v1.History/GetCost": ("reader", {}),
     "coord.v1.History/Status": ("reader", {}),
     "coord.v1.History/Configure": ("operator", {}),
     "coord.v1.History/SetQueue": ("operator", {"queue": "q"}),

@@ -510,6 +510,8 @@ async def _(face: Face, cluster: Cluster) -> None:
 @sample("history.list")
 @sample("history.get")
 @sample("history.attempts")
+@sample("history.cost")
+@sample("history.model_calls")
 @sample("history.status")
 @sample("history.configure")
 @sample("history.set_queue")
@@ -524,6 +526,8 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert [run.id for run in (await face.call("history.list", queue="recorded")).runs] == [task_id]
     assert (await face.call("history.get", task_id)).input == b"in"
     assert await face.call("history.attempts", task_id) == []
+    assert await face.call("history.model_calls", task_id) == []
+    assert (await face.call("history.cost", run_id=task_id)).total.calls == 0
     assert await face.call("history.erase", task_id)
     await face.call("history.erase_queue", "recorded")
 
@@ -996,6 +1000,8 @@ READS: dict[str, tuple[Any, ...]] = {
     "queues.task_types": (),
     "history.list": (),
     "history.status": (),
+    "history.cost": (),
+    "history.model_calls": ("TASK",),
     "history.get": ("finished",),
     "history.attempts": ("TASK",),
     "workers.explain": ("WORKER",),

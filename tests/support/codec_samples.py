@@ -57,6 +57,7 @@ from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession
+from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.attempts.spending import Charges
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.limits import ChargeTask, ReturnLimit, TakeLimit
@@ -1403,6 +1404,13 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     paused = task_pb2.HeartbeatRequest(header=HEADER)
     paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)
     first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]
+    priced = ReportedCall(1, True, "ask#0", "model", "maker", 2, 3, 4, 5, 6, 7, 8)
+    calls = priced, priced._replace(nano_usd=0), priced._replace(nano_usd=None)
+    charges = scheduling_pb2.Charges(calls=[one._asdict() for one in calls])
+    charge = scheduling_pb2.ChargeRequest(
+        header=HEADER, task_id="t1", fencing_token=2, charges=charges
+    )
+    first += [(K.CHARGE, charge, ChargeTask("t1", 2, Charges(calls=calls)))]
     load = session_pb2.WorkerLoad(
         cpu_millicores=1,
         cpu_capacity_millicores=2,

@@ -364,6 +364,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("History/List", {"kind": "workflow", "type": "pay"}),
         ("History/Get", {"task_id": k.dead}),
         ("History/Get", {"task_id": k.dead, "attempts_only": True}),
+        ("History/GetCost", {"queue": "q"}),
         ("History/Status", {}),
         ("History/Configure", {"enabled": False}),
         ("History/SetQueue", {"queue": "q"}),

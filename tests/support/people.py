@@ -11,6 +11,7 @@ import zstandard
 
 from agentnode import Agent, Context, PermanentError, key
 from coord.client import Client, CoordError, Get, Parent, Put, TaskSpec, TaskState
+from coord.integrations.usage import charge_usage
 from tests.support.history import finish
 
 agent = Agent(queue="people")
@@ -19,6 +20,7 @@ agent = Agent(queue="people")
 @agent.task()
 async def note(ctx: Context, text: str) -> str:
     await ctx.board.set("note", text + "/board")
+    charge_usage(ctx, None, None, model=text[:40] + "/model")
     return await ctx.step(str.strip, text + "/step")
 
 

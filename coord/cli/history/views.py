@@ -64,6 +64,7 @@ _ATTEMPT_ROW: Final = (
 _GAPS: Final = {
     "snapshot": "the node caught up from a snapshot or a backup",
     "evicted": "they were evicted to free disk space",
+    "expired": "they are older than the history's retention period",
     "overload": "they finished faster than the node could record them",
     "damaged": "a file of the history was damaged or deleted",
     "disabled": "the history was disabled",

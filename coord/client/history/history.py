@@ -10,6 +10,7 @@ from typing import Final
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.history.convert import attempts_from, details_from, gaps_from, run_from
+from coord.client.history.costs import CostReport, ModelCall, Tally, call_from
 from coord.client.history.types import (
     HistoryGap,
     HistoryStatus,
@@ -28,6 +29,7 @@ from coord.pb import history_pb2 as pb
 _SERVICE = "/coord.v1.History/"
 LIST_RUNS = ClientMethod(_SERVICE + "List", pb.ListRunsRequest, pb.ListRunsResponse, alone=True)
 GET_RUN = ClientMethod(_SERVICE + "Get", pb.GetRunRequest, pb.GetRunResponse, alone=True)
+GET_COST = ClientMethod(_SERVICE + "GetCost", pb.GetCostRequest, pb.GetCostResponse, alone=True)
 HISTORY_STATUS = ClientMethod(
     _SERVICE + "Status", pb.HistoryStatusRequest, pb.HistoryStatusResponse, alone=True
 )
@@ -132,6 +134,68 @@ class History:
         request = pb.GetRunRequest(task_id=task_id, attempts_only=True)
         return attempts_from(await self._pages(request, stale, timeout_ms))
 
+    async def cost(
+        self,
+        *,
+        by: str = "",
+        run_id: str = "",
+        kind: str = "",
+        queue: str = "",
+        labels: Mapping[str, str] | None = None,
+        since_unix_ms: int = 0,
+        until_unix_ms: int = 0,
+        interval_ms: Duration = 0,
+        max_calls: int | None = None,
+        stale: Stale | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> CostReport:
+        """Add up the model calls that match every given filter, including those of failed attempts
+        and unfinished runs.
+
+        `by` groups them by "model", "type", "queue", "task", "run" (the outermost task or workflow)
+        or "label:KEY". `run_id` selects a task or workflow with its descendants; `kind` is needed
+        only for a workflow whose ID looks like a task's. `interval_ms` also adds them up over time.
+        With `max_calls`, counting stops after about that many of the newest calls."""
+        request = pb.GetCostRequest(
+            by=by,
+            queue=queue,
+            labels=labels,
+            since_unix_ms=since_unix_ms,
+            until_unix_ms=until_unix_ms,
+            interval_ms=to_ms(interval_ms),
+        )
+        _select_run(request, run_id, kind)
+        pager, more = Pager(self._core, timeout_ms, None, stale), "next_before_revision"
+        tally = Tally()
+        async for page in pager.pages(GET_COST, request, "groups", more=more, before_revision=more):
+            tally.add(page)
+            if max_calls is not None and tally.total.calls >= max_calls:
+                break
+        return tally.report(page)
+
+    async def model_calls(
+        self,
+        run_id: str,
+        *,
+        kind: str = "",
+        descendants: bool = False,
+        limit: int | None = None,
+        stale: Stale | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> builtins.list[ModelCall]:
+        """Return the model calls of a task so far, oldest first, or only the newest `limit`.
+        `descendants` adds those of its children at any depth, which a workflow always includes."""
+        if not run_id:
+            raise ValueError("run_id must be the ID of a task or workflow, not empty")
+        request = pb.GetCostRequest(list_calls=True)
+        _select_run(request, run_id, kind)
+        request.omit_descendants = bool(request.task_id) and not descendants
+        pager, more = Pager(self._core, timeout_ms, limit, stale), "next_before_revision"
+        calls = await pager.collect(
+            GET_COST, request, "calls", call_from, more=more, before_revision=more
+        )
+        return calls[:limit][::-1]
+
     async def status(
         self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> HistoryStatus:
@@ -227,3 +291,12 @@ class History:
                 pages.clear()
             elif not page.next_offset:
                 return pages
+
+
+def _select_run(request: pb.GetCostRequest, run_id: str, kind: str) -> None:
+    if kind not in ("", "task", "workflow"):
+        raise ValueError(f"kind must be 'task', 'workflow' or empty, not {kind!r}")
+    if kind == "task" or (not kind and _TASK_ID.fullmatch(run_id)):
+        request.task_id = run_id
+    else:
+        request.workflow_id = run_id

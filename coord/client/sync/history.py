@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from coord.client.durations import Duration
 from coord.client.history import history as _async
+from coord.client.history.costs import CostReport, ModelCall
 from coord.client.history.types import HistoryStatus, RunAttempt, RunDetails, RunPage
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -93,6 +94,67 @@ class History:
         """Return the attempts of a task so far, whether or not it has finished. The last one may
         have the outcome "running". The list is empty for an unknown task."""
         return self._loop.run(self._inner.attempts(task_id, stale=stale, timeout_ms=timeout_ms))
+
+    def cost(
+        self,
+        *,
+        by: str = "",
+        run_id: str = "",
+        kind: str = "",
+        queue: str = "",
+        labels: Mapping[str, str] | None = None,
+        since_unix_ms: int = 0,
+        until_unix_ms: int = 0,
+        interval_ms: Duration = 0,
+        max_calls: int | None = None,
+        stale: Stale | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> CostReport:
+        """Add up the model calls that match every given filter, including those of failed attempts
+        and unfinished runs.
+
+        `by` groups them by "model", "type", "queue", "task", "run" (the outermost task or workflow)
+        or "label:KEY". `run_id` selects a task or workflow with its descendants; `kind` is needed
+        only for a workflow whose ID looks like a task's. `interval_ms` also adds them up over time.
+        With `max_calls`, counting stops after about that many of the newest calls."""
+        return self._loop.run(
+            self._inner.cost(
+                by=by,
+                run_id=run_id,
+                kind=kind,
+                queue=queue,
+                labels=labels,
+                since_unix_ms=since_unix_ms,
+                until_unix_ms=until_unix_ms,
+                interval_ms=interval_ms,
+                max_calls=max_calls,
+                stale=stale,
+                timeout_ms=timeout_ms,
+            )
+        )
+
+    def model_calls(
+        self,
+        run_id: str,
+        *,
+        kind: str = "",
+        descendants: bool = False,
+        limit: int | None = None,
+        stale: Stale | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> builtins.list[ModelCall]:
+        """Return the model calls of a task so far, oldest first, or only the newest `limit`.
+        `descendants` adds those of its children at any depth, which a workflow always includes."""
+        return self._loop.run(
+            self._inner.model_calls(
+                run_id,
+                kind=kind,
+                descendants=descendants,
+                limit=limit,
+                stale=stale,
+                timeout_ms=timeout_ms,
+            )
+        )
 
     def status(
         self, *, stale: Stale | None = None, timeout_ms: Duration | None = None

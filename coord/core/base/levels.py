@@ -69,6 +69,7 @@ new level. The level never goes down.
               declared task types; the declarations of the current version apply;
               a schedule's new timing keeps its overdue times;
               results that depend on their run are not cached;
+              reports of charges carry model calls;
               forks rewind boards, continue open calls and replace the input of a restart;
               budgets for single keys; changes of priority;
               a cache clear covers started tasks; deleted results fail maps and compensations;

@@ -22,3 +22,9 @@ def without_inputs(command: Any) -> None:
 def without_charges(command: Any) -> None:
     for item in command.items:
         item.report = None
+
+
+def without_calls(command: Any) -> None:
+    for item in command.items:
+        if item.report is not None:
+            item.report = item.report._replace(calls=())

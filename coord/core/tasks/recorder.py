@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from coord.core.base.context import Context
+from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.records import Lease, Task
 
 
@@ -22,6 +23,10 @@ class Recorder(Protocol):
 
     def task_suspended(self) -> None:
         """The lease that has just ended did so because its handler waits."""
+        ...
+
+    def models_called(self, task: Task, token: int, calls: list[ReportedCall]) -> None:
+        """A report with new model calls has taken the current revision."""
         ...
 
     def task_finished(self, task: Task) -> None:

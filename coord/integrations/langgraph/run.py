@@ -13,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
-from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import AIMessage
 from langchain_core.runnables.config import merge_configs
 from langgraph.errors import is_invalid_resume
@@ -33,7 +32,8 @@ from coord.client.durations import Duration
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
 from coord.integrations.langgraph.saver import CoordSaver
-from coord.integrations.usage import Budgets, charge_usage, check_budgets, rate_limits
+from coord.integrations.langgraph.usage import UsageRecorder
+from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _RUN: Final = "coord_run"  # in the metadata of each checkpoint
 _EDITS: Final = ("update", "fork")  # the sources of checkpoints that `update_state` writes
@@ -81,7 +81,7 @@ async def run_graph(
             " graph.update_state first, and leave checkpoint_id out of the config"
         )
     named = given.get("thread_id") if thread_id is None else thread_id
-    usage, saver = _Usage(ctx, check_budgets(budget)), graph.checkpointer
+    usage, saver = UsageRecorder(ctx, check_budgets(budget)), graph.checkpointer
 
     async def begin_graph(thread: str | None) -> tuple[str, str]:
         """Return an ID for this run, and the checkpoint that is the latest now."""
@@ -128,31 +128,6 @@ def _checked(graph: Any) -> Any:
             " compile the graph with checkpointer=CoordSaver(), or with none"
         )
     return graph
-
-
-class _Usage(BaseCallbackHandler):
-    """Charges each model call when it ends."""
-
-    run_inline = True
-    raise_error = True
-
-    def __init__(self, ctx: AsyncTaskContext, budget: Budgets) -> None:
-        self._ctx = ctx
-        self._budget = budget
-        self._has_warned = False
-
-    def on_llm_end(self, response: Any, **_: Any) -> None:
-        # Alternative answers to one prompt each repeat the usage of the whole call.
-        messages = [getattr(one[0], "message", None) for one in response.generations if one]
-        usages = [usage for one in messages if (usage := getattr(one, "usage_metadata", None))]
-        for usage in usages or [(response.llm_output or {}).get("token_usage")]:
-            charge_usage(self._ctx, self._budget, usage)
-            if not usage and self._budget and not self._has_warned:
-                self._has_warned = True
-                self._ctx.logger.warning(
-                    "a model reported no usage, so nothing was charged: create it with"
-                    " stream_usage=True"
-                )
 
 
 @dataclass

@@ -10,8 +10,9 @@ from agents.usage import deserialize_usage, serialize_usage
 from openai.types.responses import Response
 
 from agentnode import Overloaded
+from coord import clock
 from coord.integrations.openai_agents.inputs import model_input
-from coord.integrations.openai_agents.run import Run, current_run
+from coord.integrations.openai_agents.run import Run, current_run, note_request_in_tool
 from coord.integrations.usage import OVERLOAD_CODES, headers_of
 
 _RETRY_HEADERS: Final = ("retry-after", "retry-after-ms", "x-should-retry")
@@ -25,14 +26,15 @@ class JournaledProvider(ModelProvider):
         self._inner = inner
 
     def get_model(self, model_name: str | None) -> JournaledModel:
-        return JournaledModel(self._inner.get_model(model_name))
+        return JournaledModel(self._inner.get_model(model_name), model_name or "")
 
 
 class JournaledModel(Model):
     """A model whose responses are recorded, charged and streamed to the task's readers."""
 
-    def __init__(self, inner: Any) -> None:
+    def __init__(self, inner: Any, model_name: str = "") -> None:
         self._inner = inner
+        self._model_name = getattr(inner, "model", model_name)
         # The base class has defaults for hooks that the SDK calls, which would hide the real ones.
         for name, hook in vars(Model).items():
             is_hook = callable(hook) and not name.startswith("__")
@@ -49,7 +51,11 @@ class JournaledModel(Model):
     async def get_response(self, **request: Any) -> Any:
         run = current_run()
         if run is None:
-            return await self._inner.get_response(**request)
+            began_s = clock.now_s()
+            nested = await self._inner.get_response(**request)
+            latency_ms = round((clock.now_s() - began_s) * 1000)
+            note_request_in_tool(nested.usage, self._model_name, latency_ms)
+            return nested
 
         async def call() -> dict[str, Any]:
             try:
@@ -57,7 +63,8 @@ class JournaledModel(Model):
             except Exception as error:
                 _keep_retry_headers(error)
                 raise
-            run.charge(response.usage)
+            tier = (request["model_settings"].extra_args or {}).get("service_tier")
+            run.charge({"usage": response.usage, "service_tier": tier}, self._model_name)
             return {
                 "output": [item.to_dict(mode="json", warnings=False) for item in response.output],
                 "usage": serialize_usage(response.usage),
@@ -90,7 +97,8 @@ class JournaledModel(Model):
                 elif event.type == "response.completed":
                     response = event.response
                 elif event.type in _FAILURES:
-                    run.charge(getattr(getattr(event, "response", None), "usage", None))
+                    if usage := getattr(getattr(event, "response", None), "usage", None):
+                        run.charge(usage, self._model_name)
                     raise _failure(event)
         if response is None:
             raise ModelBehaviorError("the model's stream ended without a complete response")

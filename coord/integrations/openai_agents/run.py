@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from agentnode.handler.adapters import Describe
+from coord.client.durations import Duration
 from coord.integrations.agent_steps import AgentSteps
+from coord.integrations.model_calls.tokens import counts_of
 from coord.integrations.usage import Budgets, charge_usage
 
 
@@ -32,12 +34,37 @@ class Run:
 
         return await self.steps.step(key, outside, describe)
 
-    def charge(self, usage: object) -> None:
-        """Charge usage to the run's budgets."""
-        charge_usage(self.steps.ctx, self.budget, usage)
+    def charge(self, usage: object, model: str = "") -> None:
+        """Record a model call, and charge it to the run's budgets."""
+        charge_usage(self.steps.ctx, self.budget, usage, model=model)
+
+    @contextmanager
+    def charging_tool(self, usage: Any) -> Iterator[None]:
+        """Charge the requests that agents inside a tool call add to `usage`."""
+        token, models = _models.set({}), _models.get()
+        try:
+            yield
+        finally:
+            _models.reset(token)
+            rest = counts_of(usage)
+            for one in usage.request_usage_entries:
+                known = models.get((one.input_tokens, one.output_tokens))
+                model, latency_ms = known.pop(0) if known else ("", 0)
+                charge_usage(self.steps.ctx, self.budget, one, model=model, latency_ms=latency_ms)
+                rest -= counts_of(one)
+            if rest or usage.requests > len(usage.request_usage_entries):
+                self.charge(rest)
 
 
 _current: ContextVar[Run | None] = ContextVar("openai_agents_run", default=None)
+# The SDK's usage names no models, so the requests inside a tool are recognized by their tokens.
+_models: ContextVar[dict[tuple[int, int], list[tuple[str, Duration]]]] = ContextVar("tool_models")
+
+
+def note_request_in_tool(usage: Any, model: str, latency_ms: Duration) -> None:
+    """Remember the model and the latency of a request for the enclosing tool call, if any."""
+    tokens = usage.input_tokens, usage.output_tokens
+    _models.get({}).setdefault(tokens, []).append((model, latency_ms))
 
 
 def current_run() -> Run | None:

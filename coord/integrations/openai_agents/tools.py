@@ -88,10 +88,10 @@ async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, 
     shared, own = context.usage, Usage()
     context.usage = own
     try:
-        output = await passing_errors_on(tool).on_invoke_tool(context, arguments)
+        with run.charging_tool(own):
+            output = await passing_errors_on(tool).on_invoke_tool(context, arguments)
     finally:
         context.usage = shared
-        run.charge(own)
     scope = get_agent_tool_state_scope(context)
     nested = peek_agent_tool_run_result(context.tool_call, scope_id=scope)
     if getattr(nested, "interruptions", None):

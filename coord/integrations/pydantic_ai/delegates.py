@@ -38,7 +38,7 @@ async def record_call(
     finally:
         _call.reset(token)
         ctx.usage, added = shared, call.usage - before
-        if not call.has_durable_delegate:
+        if not call.has_durable_delegate and (added.requests or added.total_tokens):
             charge(added)
     if call.usage != before:
         record["usage"] = JSON_CODEC.dump(RunUsage, added)

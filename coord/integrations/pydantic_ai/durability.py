@@ -202,12 +202,12 @@ class _Backend(JournalCallableOperationBackend[Any]):
             try:
                 result = await body()
             except Exception as error:
-                if is_paid:
-                    charge(errors.usage_before(error))
+                if is_paid and (partial_response := errors.response_before(error)) is not None:
+                    charge(partial_response)
                 errors.prepare_for_journal(error)
                 raise
             if is_paid:  # a streamed request may wrap its response
-                charge(result.get("response", result).get("usage"))
+                charge(result.get("response", result))
             return result
 
         key = steps.next_key(name, "" if ctx is None else ctx.tool_call_id or "")

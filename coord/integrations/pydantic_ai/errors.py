@@ -43,9 +43,9 @@ def as_overloaded(error: BaseException) -> Overloaded | None:
     return overloaded(error)  # a tool may call a client directly
 
 
-def usage_before(error: BaseException) -> object:
-    """Return the usage that a stream reported before it failed, if any."""
-    return next((one.usage for one in _attached_responses(error).values()), None)
+def response_before(error: BaseException) -> object:
+    """Return what a stream had returned before it failed, if any."""
+    return next(iter(_attached_responses(error).values()), None)
 
 
 def prepare_for_journal(error: BaseException) -> None:

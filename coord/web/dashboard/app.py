@@ -26,7 +26,7 @@ from coord.web.errors import http_status
 # The sidebar: each group's heading, and its pages with the key that opens them after "g".
 _NAVIGATION: Final = {
     "": {"overview": "o", "runs": "r", "schedules": "s", "approvals": "a"},
-    "Capacity": {"queues": "q", "limits": "l", "workers": "w"},
+    "Capacity": {"queues": "q", "limits": "l", "workers": "w", "cost": "m"},
     "State": {"topics": "t", "locks": "c", "keys": "k", "boards": "b", "audit": "u"},
 }
 _HEADINGS: Final = {

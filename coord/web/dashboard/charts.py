@@ -1,4 +1,4 @@
-"""The geometry of the overview's time-series charts. `templates/chart.html` draws it."""
+"""The geometry of time-series charts. `templates/chart.html` draws it."""
 
 from __future__ import annotations
 
@@ -72,6 +72,29 @@ def chart(series: Sequence[Series], step_ms: int, window_ms: int, *, whole: bool
         for at, left in enumerate(lefts)
     ]
     return Chart(lines, [short(2 * half), short(half), "0"], columns, f"{width:.1f}")
+
+
+@dataclass(frozen=True, slots=True)
+class BarChart:
+    """`path` outlines all bars, and `ticks` are the values of the grid lines from the top."""
+
+    path: str
+    ticks: tuple[float, ...]
+    column_width: float
+    width: int = WIDTH
+    height: int = HEIGHT
+
+
+def bar_chart(values: Sequence[float], least_tick: float) -> BarChart:
+    """Lay out a bar for each value. Every value above zero is visible."""
+    half, width = _round_up(max(max(values) / 2, least_tick), whole=False), WIDTH / len(values)
+    bars = [
+        f"M{(at + 0.15) * width:.1f} {HEIGHT}v-{max(1, HEIGHT * value / half / 2):.1f}"
+        f"h{0.7 * width:.1f}V{HEIGHT}z"
+        for at, value in enumerate(values)
+        if value
+    ]
+    return BarChart("".join(bars), (2 * half, half, 0), width)
 
 
 def short(value: float) -> str:

@@ -15,6 +15,7 @@ from tests.support.extras import needs_extra
 
 needs_extra("langgraph")
 
+from langchain_core.caches import InMemoryCache
 from langchain_core.language_models.fake_chat_models import GenericFakeChatModel
 from langchain_core.messages import AIMessage
 from langgraph.graph import START, StateGraph
@@ -266,6 +267,21 @@ async def test_usage_is_charged_once_and_a_rate_limit_costs_no_attempt(
     assert await handle.result() == ["input", "hi", "yes"]
     assert (times[1] - times[0]).total_seconds() >= 90
     assert (await cluster.client.limits.get("tokens")).spent == 42
+
+
+async def test_a_call_is_priced_and_an_answer_from_the_cache_is_not(cluster: LocalCluster) -> None:
+    usage = {"input_tokens": 100, "output_tokens": 20, "total_tokens": 120}
+    reply = AIMessage("hi", usage_metadata=usage, response_metadata={"model_name": "gpt-4o"})
+    reply.response_metadata["model_provider"] = "openai"
+    model = GenericFakeChatModel(messages=iter([reply]), cache=InMemoryCache())
+
+    async def answer(state: Log) -> Log:
+        return {"log": [(await model.ainvoke("hi")).content for _ in range(2)]}
+
+    handle = await task_for(cluster, chain(answer), {}, stream=False).submit("input")
+    await handle.result()
+    (call,) = await cluster.client.history.model_calls(handle.task_id)
+    assert (call.model, call.usd) == ("gpt-4o", 0.00045)
 
 
 APP = """

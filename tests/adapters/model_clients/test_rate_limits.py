@@ -20,8 +20,8 @@ from agentnode import Agent, Context, Overloaded
 from coord.client import Budget
 from coord.integrations.usage import rate_limits
 from coord.testing import LocalCluster, crash_everywhere
-from tests.support.model_api import BASE_URL, ChatApi, event_stream, rate_limited
-from tests.support.pages import Page
+from tests.support.model_api import BASE_URL, USAGE, ChatApi, event_stream, rate_limited
+from tests.support.pages import Page, Shell
 
 pytestmark = pytest.mark.slow
 
@@ -118,3 +118,18 @@ async def test_a_replayed_rate_limit_is_still_an_overload() -> None:
         assert await (await outside_the_step.submit()).result() == "Hello"
 
     assert await crash_everywhere(scenario) > 3
+
+
+async def test_the_guide_to_costs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OPENAI_BASE_URL", BASE_URL)
+    monkeypatch.setenv("OPENAI_API_KEY", "dummy")
+    page, choices = Page("guides/costs.md"), [{"message": {"content": "Short."}}]
+    reply = {"model": "gpt-5-mini-2025-08-07", "choices": choices, "usage": USAGE}
+    guide = page.module()
+    guide.llm = ChatApi(httpx2.Response(200, json=reply)).client
+    async with LocalCluster() as cluster:
+        cluster.work(guide.agent)
+        handle = await guide.summarize.submit("acme", "A long text")
+        await handle.result()
+        commands = page.block("coord cost").replace("t42", handle.task_id)
+        assert (await Shell(cluster.client.endpoints).run(commands)).count("$0.0001") == 4

@@ -344,6 +344,8 @@ async def test_an_agent_as_a_tool_is_one_step_and_is_charged(cluster: LocalClust
     handler = replayed(agent, budget="tokens", run_config=RunConfig(model_provider=provider))
     assert await (await submit(cluster, handler)).result() == "Hello"
     assert (await cluster.client.limits.get("tokens")).spent == 30
+    groups = (await cluster.client.history.cost(by="model")).groups
+    assert {model: cost.calls for model, cost in groups.items()} == {"outer": 2, "inner": 1}
 
 
 @pytest.mark.parametrize("stream", [False, True])
@@ -358,6 +360,9 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
     assert len(api.requests) == 2
     assert await handle.result() == ("Hello" if stream else "Hel|lo")
     assert (await cluster.client.limits.get("tokens")).spent == 120
+    (call,) = await cluster.client.history.model_calls(handle.task_id)
+    assert (call.model, call.input_tokens, call.output_tokens, call.usd) == ("test", 100, 20, None)
+    assert call.step in [entry.key for entry in await cluster.client.journal.read(handle.task_id)]
 
 
 async def test_the_sdks_own_retry_is_replayed(cluster: LocalCluster) -> None:

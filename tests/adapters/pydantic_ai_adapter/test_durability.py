@@ -236,6 +236,9 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
     await handle.signal("read")
     assert await handle.result() == ("Hello" if stream else "Hel|lo")
     assert (await cluster.client.limits.get("tokens")).spent == 120
+    (call,) = await cluster.client.history.model_calls(handle.task_id)
+    assert (call.model, call.input_tokens, call.output_tokens, call.usd) == ("test", 100, 20, None)
+    assert call.step in [entry.key for entry in await cluster.client.journal.read(handle.task_id)]
 
 
 @pytest.mark.parametrize("is_durable", [False, True])
@@ -265,6 +268,8 @@ async def test_the_usage_of_parallel_delegates_is_replayed_and_charged_once(
     await (await submit(cluster, handler, max_attempts=1)).result()
     assert seen == [(4, 2, 250)] * 2
     assert (await cluster.client.limits.get("tokens")).spent == 250
+    total = (await cluster.client.history.cost()).total
+    assert (total.calls, total.input_tokens + total.output_tokens) == (4, 250)
 
 
 async def test_tokens_reach_the_readers_and_the_event_handler(cluster: LocalCluster) -> None:

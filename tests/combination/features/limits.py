@@ -4,6 +4,7 @@ from collections import Counter
 
 from agentnode import minutes
 from coord.client import Budget, Rate
+from coord.integrations.usage import charge_usage
 from tests.combination.parts import Feature
 
 
@@ -40,7 +41,7 @@ class Tokens(Feature):
         await self.client.limits.set("budget", budget=Budget(10**9), by="tenant")
 
     def in_call(self, ctx, call):
-        ctx.charge("budget", self.price)
+        charge_usage(ctx, "budget", {"input_tokens": self.price})
         self.charged[call.order.tenant] += self.price
 
     async def took_effect(self):

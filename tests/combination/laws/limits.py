@@ -12,6 +12,14 @@ async def the_sum_of_charges_is_the_amount_spent(trial):
                 yield f"{tenant!r} was charged {budget.charged[tenant]}, but spent {spent}"
 
 
+async def each_model_call_is_recorded_once(trial):
+    if (budget := trial.features.get("budget")) and hasattr(trial.client.history, "cost"):
+        groups = (await trial.client.history.cost(by="label:tenant")).groups
+        recorded = {tenant: cost.input_tokens for tenant, cost in groups.items()}
+        if recorded != +budget.charged:
+            yield f"the tenants used {dict(budget.charged)} tokens, but {recorded} are recorded"
+
+
 async def tasks_start_no_faster_than_their_rate(trial):
     if rate := trial.features.get("rate"):
         for calls in trial.calls_by(lambda call: call.order.tenant).values():

@@ -7,6 +7,7 @@ from typing import Final
 
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
+from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.records import NamedTuple, dataclass
 
 CHARGES_LEVEL: Final = 8
@@ -28,6 +29,7 @@ class Charges(NamedTuple):
 
     new: tuple[tuple[str, int], ...] = ()
     replayed: tuple[tuple[str, int], ...] = ()
+    calls: tuple[ReportedCall, ...] = ()
 
 
 def _first_attempt() -> dict[int, Amounts]:
@@ -45,6 +47,9 @@ class LeaseSpending:
     assumed: Amounts = field(default_factory=dict)
     assumed_tokens: int = 0
     ended_wall_ms: int = 0
+    # ---- the highest numbers of its model calls
+    calls: int = 0
+    replayed_calls: int = 0
 
 
 @dataclass(slots=True)
@@ -60,6 +65,7 @@ class Spending:
     horizon: int = 0
     # The costs that the task was submitted with, while its needs hold lower ones.
     estimates: tuple[tuple[str, int], ...] = ()
+    replayed_calls: int = 0  # the highest number of such a model call in the present attempt
 
     def lease(self, token: int) -> LeaseSpending:
         """Return the record of a lease, and create it if necessary."""
@@ -74,9 +80,25 @@ class Spending:
         """Return the replayed totals of the attempt that a lease belongs to."""
         return self.attempts[max([before for before in self.attempts if before < token])]
 
+    def count_calls(self, token: int, calls: tuple[ReportedCall, ...]) -> list[ReportedCall]:
+        """Return the model calls that have not been reported before."""
+        lease, is_present, new = self.lease(token), token > max(self.attempts), []
+        for call in calls:
+            if not call.replayed:
+                counted, lease.calls = lease.calls, max(lease.calls, call.number)
+            else:
+                counted = self.replayed_calls if is_present else lease.replayed_calls
+                lease.replayed_calls = max(counted, call.number)
+                if is_present:
+                    self.replayed_calls = lease.replayed_calls
+            if call.number > counted:
+                new.append(call)
+        return new
+
     def start_attempt(self, last_token: int) -> None:
         """Count replayed charges from zero for leases after this one."""
         self.attempts.setdefault(last_token, {})
+        self.replayed_calls = 0
         if len(self.attempts) > _MAX_ATTEMPTS:
             del self.attempts[min(self.attempts)]
             self.horizon = max(self.horizon, min(self.attempts))
@@ -93,7 +115,7 @@ def spending_size(spending: Spending) -> int:
 
 def spending_row(spending: Spending) -> Row:
     """Encode the record as a part of its task's row."""
-    return (
+    row = (
         tuple(spending.names),
         _pairs(spending.uncounted),
         tuple([(token, *_lease_row(one)) for token, one in sorted(spending.leases.items())]),
@@ -101,11 +123,12 @@ def spending_row(spending: Spending) -> Row:
         spending.horizon,
         spending.estimates,
     )
+    return (*row, spending.replayed_calls) if spending.replayed_calls else row
 
 
 def spending_in(row: GivenRow) -> Spending:
     """Decode `spending_row`."""
-    names, uncounted, leases, attempts, horizon, estimates = row
+    names, uncounted, leases, attempts, horizon, estimates = row[:6]
     return Spending(
         list(names),
         dict(uncounted),
@@ -113,12 +136,14 @@ def spending_in(row: GivenRow) -> Spending:
         {token: dict(totals) for token, totals in attempts},
         horizon,
         _pairs(dict(estimates)),
+        row[6] if len(row) > 6 else 0,
     )
 
 
 def _lease_row(one: LeaseSpending) -> Row:
     ended = (_pairs(one.assumed), one.assumed_tokens, one.ended_wall_ms)
-    return (_pairs(one.new), _pairs(one.drawn), one.tokens, *ended)
+    row = (_pairs(one.new), _pairs(one.drawn), one.tokens, *ended)
+    return (*row, one.calls, one.replayed_calls) if one.calls or one.replayed_calls else row
 
 
 def _lease_in(row: GivenRow) -> LeaseSpending:

@@ -21,7 +21,7 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.request import Done
-from coord.core.domain import CommandSpec
+from coord.core.domain import CommandSpec, Trim
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending
 from coord.core.scheduling.errors import limit_not_found
@@ -37,6 +37,7 @@ from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.accounting import grow_task
 from coord.core.tasks.attempts.leases import ItemOutcome, check_holder, held_under, not_held
+from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, check_calls
 from coord.core.tasks.attempts.reservations import TOKENS, key_for, reserved_limits, spending_of
 from coord.core.tasks.attempts.spending import (
     MAX_NAMES,
@@ -242,8 +243,10 @@ def _validate_charge(command: ChargeTask, level: int) -> Rejected | None:
 
 def check_report(charges: Charges) -> Rejected | None:
     """Return why a report of charges is refused, or None."""
-    return check_amounts("charges", charges.new, MAX_NAMES, least=0) or check_amounts(
-        "charges", charges.replayed, MAX_NAMES, least=0
+    return (
+        check_amounts("charges", charges.new, MAX_NAMES, least=0)
+        or check_amounts("charges", charges.replayed, MAX_NAMES, least=0)
+        or check_calls(charges.calls)
     )
 
 
@@ -253,7 +256,9 @@ def _charge_cost(state: State, namespace: str, command: ChargeTask) -> int:
 
 def charges_us(charges: Charges | None) -> int:
     """Return the time that it takes to count a report of charges."""
-    return 0 if charges is None else (1 + len(charges.new) + len(charges.replayed)) * ITEM_US
+    if charges is None:
+        return 0
+    return (1 + len(charges.new) + len(charges.replayed) + len(charges.calls)) * ITEM_US
 
 
 def _charge(ctx: Context, tables: TaskTables, command: ChargeTask) -> Rejected | Charged:
@@ -290,8 +295,11 @@ def count_charges(
         if not (to_budget or to_tenant):
             uncounted.append(name)
             spending.uncounted[name] = min(spending.uncounted.get(name, 0) + amount, MAX_AMOUNT)
+    calls = spending.count_calls(token, charges.calls) if charges.calls else None
     grow_task(tables, task, spending_size(spending) - size)
     ctx.next_revision()
+    if calls and tables.recorder is not None:
+        tables.recorder.models_called(task, token, calls)
     return Charged(tuple(uncounted))
 
 
@@ -370,6 +378,10 @@ def _charge_tenant(
     return True
 
 
+def _without_calls(command: ChargeTask) -> None:
+    command.totals = Charges(command.totals.new, command.totals.replayed)
+
+
 CHARGE: Final = CommandSpec(
     ChargeTask,
     _charge,
@@ -377,6 +389,7 @@ CHARGE: Final = CommandSpec(
     validate=_validate_charge,
     settle=settle_named,
     cost=_charge_cost,
+    trims=(Trim(CALLS_LEVEL, _without_calls),),
 )
 
 COMMANDS: Final[tuple[CommandSpec, ...]] = (TAKE_LIMIT, RETURN_LIMIT, CHARGE)

@@ -25,6 +25,7 @@ from coord.pb import history_pb2 as pb
 from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import reads
 from coord.rpc.services.context import Backend, checked
+from coord.rpc.services.history.costs import cost_method
 from coord.rpc.services.history.messages import (
     attempt_messages,
     attempts_response,
@@ -82,6 +83,7 @@ class HistoryService:
         """Yield the methods of this service."""
         yield read_method(f"{_PATH}List", self.list_runs, _SEARCHES, MAX_WORKFLOW_BYTES)
         yield read_method(f"{_PATH}Get", self.get, _GETS, MAX_WORKFLOW_BYTES)
+        yield cost_method(self._backend)
         yield read_method(f"{_PATH}Status", self.status, reads(Thing.CLUSTER))
 
     async def list_runs(self, call: Call) -> bytes:

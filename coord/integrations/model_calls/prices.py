@@ -1,0 +1,68 @@
+"""The price of a model call: the application's own, or that in the data of `genai-prices`."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping
+from decimal import Decimal
+from fnmatch import fnmatchcase
+from typing import NamedTuple
+
+
+class _Rates(NamedTuple):
+    input: Decimal
+    output: Decimal
+    cache_read: Decimal
+    cache_write: Decimal
+
+
+_overrides: dict[str, _Rates] = {}
+
+
+def set_price(
+    model: str,
+    *,
+    input: float,  # noqa: A002
+    output: float,
+    cache_read: float | None = None,
+    cache_write: float | None = None,
+) -> None:
+    """Set what this process records for a model, in US dollars per million tokens. Call it at the
+    top level of the module that declares your tasks.
+
+    `model` is a name, or a pattern such as "llama-*"; the longest match wins. Cached tokens cost as
+    much as other `input` unless they have their own prices."""
+    if not isinstance(model, str) or not model:
+        raise ValueError(f"model must be the name of a model, not {model!r}")
+    rates = [input, output, *(input if one is None else one for one in (cache_read, cache_write))]
+    for name, rate in zip(_Rates._fields, rates, strict=True):
+        if type(rate) not in (int, float, Decimal) or not 0 <= float(rate) < math.inf:
+            raise ValueError(f"{name} must be 0 or more dollars per million tokens, not {rate!r}")
+    _overrides[model] = _Rates(*(Decimal(str(rate)) for rate in rates))
+
+
+def own_price(counts: Counter[str], model: str) -> Decimal | None:
+    """Return the dollars according to `set_price`, or None if it has not named the model."""
+    matches = [one for one in tuple(_overrides) if one == model or fnmatchcase(model, one)]
+    if not matches:
+        return None
+    rates = _overrides[model if model in matches else max(matches, key=len)]
+    read, written = counts["cache_read_tokens"], counts["cache_write_tokens"]
+    uncached = max(0, counts["input_tokens"] - read - written)
+    of_input = uncached * rates.input + read * rates.cache_read + written * rates.cache_write
+    return (of_input + counts["output_tokens"] * rates.output) / 1_000_000
+
+
+def list_price(
+    counts: Counter[str], model: str, provider: str, tier: Mapping[str, str]
+) -> tuple[Decimal | None, str]:
+    """Return the dollars at today's list price, or None if that is unknown, and the provider."""
+    from genai_prices import Usage, calc_price
+
+    try:
+        found = calc_price(Usage(**counts), model, provider_id=provider or None, price_context=tier)
+    except (LookupError, ValueError):  # the latter if the counts contradict each other
+        return None, provider
+    # The price is also zero for a model that is billed in other units, such as seconds.
+    return found.total_price or None, provider or found.provider.id

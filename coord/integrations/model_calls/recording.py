@@ -1,0 +1,94 @@
+"""Turns what a client or framework reports about a model call into its record."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from decimal import Decimal
+from typing import Any, Final
+
+from agentnode import AsyncTaskContext, TaskContext
+from agentnode.handler.adapters import record_model_call, warn_once
+from coord.client.durations import Duration, to_ms
+from coord.integrations.model_calls.prices import list_price, own_price
+from coord.integrations.model_calls.tokens import counts_of, field
+
+# The cluster's bounds. A record beyond them would fail the journal write that carries it.
+_MAX_NAME_BYTES: Final = 256
+_MAX_AMOUNT: Final = 10**15
+_TIER_FIELDS: Final = ("service_tier", "speed")
+_TOKENS: Final = ("input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens")
+
+
+def usage_in(reported: object) -> object:
+    """Return the usage of a response, or `reported` itself if it is no response."""
+    return field(reported, "usage") or field(reported, "usage_metadata") or reported
+
+
+def record(
+    ctx: object, reported: object, model: str, provider: str, latency_ms: Duration | None
+) -> None:
+    """Record a call. It has been paid for, so nothing that it reports may fail the task."""
+    if not issubclass(type(ctx), AsyncTaskContext | TaskContext):  # a test's stand-in
+        return
+    assert isinstance(ctx, AsyncTaskContext | TaskContext)
+    if field(field(reported, "usage_metadata"), "total_cost") == 0:  # from LangChain's cache
+        return
+    model, provider = _name(model), _name(provider)
+    try:
+        call = describe(reported, model, provider)
+    except Exception as error:
+        warn_once(ctx, "usage", f"cannot read a model call's usage, so it is unpriced: {error!r}")
+        call = describe(None, model, provider)
+    if latency_ms is not None:
+        call["latency_ms"] = round(max(0, min(to_ms(latency_ms), _MAX_AMOUNT)))
+    record_model_call(ctx, call, model)
+
+
+def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
+    """Return the fields of a coord.v1.ModelCall for a response or its usage."""
+    counts, usd = counts_of(usage_in(reported)), None
+    model = _text(reported, "model", "model_name") or requested
+    provider = provider or _text(reported, "provider_name", "model_provider")
+    if counts:
+        usd, provider = _price(
+            reported, counts, [one for one in (model, requested) if one], provider
+        )
+    return {
+        "model": model,
+        "provider": provider,
+        **{name: min(counts[name], _MAX_AMOUNT) for name in _TOKENS},
+        "reasoning_tokens": min(counts["output_reasoning_tokens"], _MAX_AMOUNT),
+        "nano_usd": None if usd is None else min(math.ceil(usd * 10**9), _MAX_AMOUNT),
+    }
+
+
+def _price(
+    reported: object, counts: Counter[str], models: list[str], provider: str
+) -> tuple[Decimal | None, str]:
+    for model in models:
+        if (usd := own_price(counts, model)) is not None:
+            return usd, provider
+    # Gateways report what they have billed, and Pydantic AI what an agent's delegates have cost.
+    billed = field(usage_in(reported), "cost")
+    if isinstance(billed, str | int | float | Decimal) and 0 < float(billed) < math.inf:
+        return Decimal(str(billed)), provider
+    tier = {name: text for name in _TIER_FIELDS if (text := _text(reported, name))}
+    if tier.get("service_tier") == "batch":
+        tier["processing"] = "batch"
+    for model in models:
+        if (found := list_price(counts, model, provider, tier))[0] is not None:
+            return found
+    return None, provider
+
+
+def _text(reported: object, *names: str) -> str:
+    """Return the first of these fields that a response or its metadata has."""
+    parts = [field(reported, one) for one in ("usage", "response_metadata", "provider_details")]
+    found = (_name(field(part, name)) for part in (reported, *parts) for name in names)
+    return next(filter(None, found), "")
+
+
+def _name(value: object) -> str:
+    text = value if isinstance(value, str) else ""
+    return text.encode(errors="replace")[:_MAX_NAME_BYTES].decode(errors="ignore")

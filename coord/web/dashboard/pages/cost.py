@@ -1,0 +1,81 @@
+"""What model calls have cost, over time and by group."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from coord.client import Cost
+from coord.client.history.costs import caveats, dollars, price_text
+from coord.web.dashboard.charts import bar_chart
+from coord.web.dashboard.run_filter import run_filter
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.visit import BadInput, Visit
+
+section = Section()
+
+_HOUR_MS: Final = 3_600_000
+# The name of each period, and the interval of its bars.
+_PERIODS: Final = {
+    "1h": ("1 hour", _HOUR_MS // 30),
+    "24h": ("24 hours", _HOUR_MS),
+    "7d": ("7 days", 6 * _HOUR_MS),
+    "30d": ("30 days", 24 * _HOUR_MS),
+}
+_ROWS: Final = 100
+_MAX_CALLS: Final = 200_000
+_REFRESH_MS: Final = 60_000
+
+
+@section.page("cost", title="Cost")
+async def cost(visit: Visit) -> dict[str, object]:
+    where, period, now_ms = (
+        run_filter(visit, visit.now_ms),
+        visit.text("since") or "7d",
+        visit.now_ms,
+    )
+    if period not in _PERIODS:
+        raise BadInput(f"The period must be one of {', '.join(_PERIODS)}.")
+    by = f"label:{key}" if (key := visit.text("key").strip()) else visit.text("by") or "model"
+    since_ms, interval_ms = where.since_unix_ms or now_ms - 7 * 24 * _HOUR_MS, _PERIODS[period][1]
+    report = await visit.client.history.cost(
+        by=by,
+        run_id=visit.text("run").strip(),
+        queue=where.queue,
+        labels=where.labels,
+        since_unix_ms=since_ms,
+        interval_ms=interval_ms,
+        max_calls=_MAX_CALLS,
+    )
+    starts = range(since_ms - since_ms % interval_ms, now_ms + 1, interval_ms)
+    bars = {start: report.intervals.get(start, Cost()) for start in starts}
+    filters = {name: visit.text(name) or None for name in ("since", "queue", "label", "run")}
+    groups = islice(report.groups.items(), _ROWS)
+    return {
+        "report": report,
+        "caveats": caveats(report),
+        "rows": [(key, _link(visit, by, key, filters), one) for key, one in groups],
+        "chart": bar_chart([one.usd for one in bars.values()], 0.001),
+        "columns": [(start, price_text(one)) for start, one in bars.items()],
+        "interval_ms": interval_ms,
+        "by": by,
+        "filters": filters,
+        "period": period,
+        "periods": {value: name for value, (name, _) in _PERIODS.items()},
+        "dollars": dollars,
+        "price_text": price_text,
+        "refresh_ms": _REFRESH_MS,
+    }
+
+
+def _link(visit: Visit, by: str, key: str, filters: dict[str, str | None]) -> str:
+    """Return the page of a run, or that of the most expensive runs in a group, or ""."""
+    if not key or by in ("model", "type"):
+        return ""
+    if by in ("run", "task"):
+        return visit.url("find", id=key)
+    if by == "queue":
+        return visit.url("cost", **{**filters, "by": "run", "queue": key})
+    labels = {**run_filter(visit, visit.now_ms).labels, by.removeprefix("label:"): key}
+    label = ", ".join(f"{name}={value}" for name, value in labels.items())
+    return visit.url("cost", **{**filters, "by": "run", "label": label})

@@ -1,0 +1,91 @@
+"""The tokens and prices that are read from responses."""
+
+from __future__ import annotations
+
+import pytest
+
+from coord.integrations.model_calls import prices
+from coord.integrations.model_calls.recording import describe
+from coord.integrations.usage import set_price
+
+PLAIN = {"input_tokens": 1_000, "output_tokens": 100}
+CLAUDE = {
+    "input_tokens": 100,
+    "output_tokens": 100,
+    "cache_read_input_tokens": 700,
+    "cache_creation_input_tokens": 200,
+}
+
+
+@pytest.fixture(autouse=True)
+def _no_overrides(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(prices, "_overrides", {})
+
+
+def micro_usd(model: str, usage: object, provider: str = "", **fields: str) -> float | None:
+    price = describe({"model": model, "usage": usage, **fields}, "", provider)["nano_usd"]
+    return None if price is None else price / 1_000
+
+
+@pytest.mark.parametrize(
+    "usage",
+    [
+        {
+            "prompt_tokens": 1_000,
+            "completion_tokens": 100,
+            "prompt_tokens_details": {"cached_tokens": 800},
+            "completion_tokens_details": {"reasoning_tokens": 60},
+        },
+        {
+            **PLAIN,
+            "input_tokens_details": {"cached_tokens": 800},
+            "output_tokens_details": {"reasoning_tokens": 60},
+        },
+        {
+            **PLAIN,
+            "input_token_details": {"cache_read": 800},
+            "output_token_details": {"reasoning": 60},
+        },
+        {**PLAIN, "cache_read_tokens": 800, "output_reasoning_tokens": 60},
+    ],
+)
+def test_every_format_has_the_same_price(usage: object) -> None:
+    call = describe(usage, "gpt-5-2025-08-07", "")
+    assert (call["provider"], call["cache_read_tokens"], call["reasoning_tokens"]) == (
+        "openai",
+        800,
+        60,
+    )
+    assert call["nano_usd"] == 200 * 1_250 + 800 * 125 + 100 * 10_000
+
+
+def test_anthropic_counts_cached_tokens_separately() -> None:
+    assert micro_usd("claude-sonnet-4-5", CLAUDE) == 300 + 210 + 750 + 1_500
+    for_an_hour = {**CLAUDE, "cache_creation": {"ephemeral_1h_input_tokens": 200}}
+    assert micro_usd("claude-sonnet-4-5", for_an_hour) == 300 + 210 + 1_200 + 1_500
+
+
+def test_the_service_tier_changes_the_price() -> None:
+    assert micro_usd("gpt-5", PLAIN, service_tier="flex") == micro_usd("gpt-5", PLAIN) / 2
+
+
+def test_what_is_unknown_is_not_free() -> None:
+    assert micro_usd("our-own", PLAIN) is None
+    assert micro_usd("", PLAIN) is None
+    assert micro_usd("gpt-5", None) is None
+    assert micro_usd("gpt-5", PLAIN, "our-reseller") is None
+    assert micro_usd("whisper-1", PLAIN, "openai") is None
+
+
+def test_own_prices_precede_reported_ones_and_list_prices() -> None:
+    billed = {**CLAUDE, "cost": 0.5}
+    assert micro_usd("gpt-5", billed) == 500_000
+    set_price("gpt-5*", input=1, output=2, cache_read=0.1)
+    set_price("gpt-*", input=0, output=0)
+    assert (micro_usd("gpt-5", billed), micro_usd("gpt-4o", billed)) == (570, 0)
+
+
+@pytest.mark.parametrize("rate", [-1, "3", True, float("nan"), float("inf")])
+def test_an_invalid_price_is_refused(rate: float) -> None:
+    with pytest.raises(ValueError, match="output must be 0 or more dollars"):
+        set_price("m", input=1, output=rate)
