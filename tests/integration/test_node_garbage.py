@@ -16,8 +16,8 @@ import pytest
 from google.protobuf.message import Message
 from structlog.testing import capture_logs
 
+from coord.pb import cluster_pb2, session_pb2, stream_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.pb import session_pb2, stream_pb2
 from coord.ratelimit import BURST, INTERVAL_S
 from coord.rpc.streams import calls as call_stream
 from tests.support.garbage import STREAMS, UNARY_METHODS, code_of, garbage, methods
@@ -131,6 +131,26 @@ async def test_garbage_in_calls_on_a_stream(node: LoneNode) -> None:
                 answered += len(answers)
         await stream.done_writing()
     await still_serves(node)
+
+
+ENDLESS_POLLS = {
+    "NodeStatus": cluster_pb2.NodeStatusRequest(after_term=10**9, wait_ms=60_000),
+    "NodeDigest": cluster_pb2.NodeDigestRequest(min_applied_index=10**9, wait_ms=60_000),
+}
+
+
+@pytest.mark.parametrize("name", ENDLESS_POLLS)
+async def test_a_poll_on_a_stream_ends_at_its_deadline(node: LoneNode, name: str) -> None:
+    """gRPC cancels a unary call at its deadline. On a stream, the handler must end by itself."""
+    request = ENDLESS_POLLS[name].SerializeToString()
+    call = stream_pb2.StreamCall(
+        id=1, method=f"/coord.v1.Cluster/{name}", request=request, timeout_ms=100
+    )
+    async with grpc.aio.insecure_channel(node.address) as channel, asyncio.timeout(20):
+        stream: Any = channel.stream_stream(call_stream.PATH)()
+        await stream.write(stream_pb2.CallBatch(calls=[call]).SerializeToString())
+        (answer,) = stream_pb2.AnswerBatch.FromString(await stream.read()).answers
+    assert answer.response
 
 
 async def test_garbage_to_the_services_of_grpc(node: LoneNode) -> None:

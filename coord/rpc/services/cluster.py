@@ -133,18 +133,18 @@ class ClusterService(Part):
         """Return the status of this node."""
         request = call.parse(pb.NodeStatusRequest)
         if request.wait_ms:
-            await self._await_election(request.after_term, request.wait_ms)
+            until = self._backend.wait_until(call, min(request.wait_ms, _MAX_ELECTION_WAIT_MS))
+            await self._await_election(request.after_term, until)
         return (self._brief_status() if request.brief else self._own_status()).SerializeToString()
 
-    async def _await_election(self, after_term: int, wait_ms: int) -> None:
+    async def _await_election(self, after_term: int, until: float) -> None:
         leadership = self._backend.leadership
-        wait_s = min(wait_ms, _MAX_ELECTION_WAIT_MS) / 1000
         with suppress(TimeoutError):
-            async with asyncio.timeout(wait_s):
+            async with asyncio.timeout_at(until):
                 while leadership.leader_id is None or leadership.term <= after_term:
                     if self._is_closing:
                         raise errors.shutting_down()
-                    await leadership.wait_for_change(wait_s)
+                    await leadership.wait_for_change(_MAX_ELECTION_WAIT_MS / 1000)
 
     def end_waits(self, error: Exception) -> None:
         """See `Part.end_waits`."""
@@ -218,9 +218,9 @@ class ClusterService(Part):
         request = call.parse(pb.NodeDigestRequest)
         backend = self._backend
         if request.min_applied_index:
-            wait_s = min(request.wait_ms, _MAX_DIGEST_WAIT_MS) / 1000
+            until = backend.wait_until(call, min(request.wait_ms, _MAX_DIGEST_WAIT_MS))
             try:
-                async with asyncio.timeout(wait_s):
+                async with asyncio.timeout_at(until):
                     await backend.replicator.wait_applied(request.min_applied_index)
             except TimeoutError:
                 pass  # the response contains the progress of this node
