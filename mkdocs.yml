@@ -47,6 +47,7 @@ nav:
           - guides/task-types.md
           - guides/deploying.md
           - guides/changed-code.md
+          - guides/replay.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md

@@ -1,6 +1,8 @@
 """The `agentnode` command: `run` for Python handlers, `exec` for a command in any language.
+`replay` and `check` run recorded tasks through local code.
 
-Exit codes: 0 ended as asked, 1 refused by the cluster, 2 wrong usage, 3 cluster unreachable.
+Exit codes: 0 ended as asked, 1 refused by the cluster or the code differs, 2 wrong usage, 3 cluster
+unreachable.
 """
 
 from __future__ import annotations
@@ -27,7 +29,20 @@ from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.tracing import start_export
 from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.errors import ClusterUnreachableError, LoadError, WorkerRefusedError
+from agentnode.offline import cli as offline
 from agentnode.process.app import serve
+from agentnode.process.options import (
+    EXIT_REFUSED,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    Credentials,
+    Endpoints,
+    Module,
+    Namespace,
+    Token,
+    reach,
+    stop,
+)
 from agentnode.process.release import release_tasks
 from agentnode.process.reload import changes
 from agentnode.process.supervisor import Supervisor
@@ -37,18 +52,12 @@ from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import new_loop
 from agentnode.runners.process_pool import IsolatingRunner
 from agentnode.worker.worker import Worker
-from coord.client.transport.endpoints import DEFAULT_ENDPOINTS, endpoints_of
+from coord.client.transport.endpoints import endpoints_of
 from coord.durations import parse_ms
-from coord.embedded.store import StoreError, store_for_command
-from coord.escapes import escape_text
-from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of
+from coord.security.credentials import TOKEN_VARIABLE, Origin
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import version_of
 from coord.terminal.systems import is_posix, needs_posix
-
-EXIT_REFUSED = 1
-EXIT_USAGE = 2
-EXIT_UNREACHABLE = 3
 
 app = typer.Typer(
     name="agentnode",
@@ -102,38 +111,6 @@ Resource = Annotated[
 Types = Annotated[
     list[str] | None,
     typer.Option("--type", help="Claim only tasks of this type; repeatable (default: all)"),
-]
-Endpoints = Annotated[
-    str,
-    typer.Option(
-        "--endpoints",
-        envvar="COORD_ENDPOINTS",
-        help="Cluster nodes: host:port,host:port",
-        show_default=DEFAULT_ENDPOINTS,
-    ),
-]
-Credentials = Annotated[
-    str | None,
-    typer.Option(
-        "--credentials",
-        metavar="FILE",
-        help="File with a token or a certificate (default: COORD_CREDENTIALS)",
-    ),
-]
-Token = Annotated[
-    str,
-    typer.Option(
-        "--token",
-        metavar="TOKEN",
-        help="Access token (default: COORD_TOKEN). Other users of this machine can see command "
-        "lines",
-    ),
-]
-Namespace = Annotated[
-    str,
-    typer.Option(
-        "--namespace", metavar="NAME", help="Namespace of the queues (default: COORD_NAMESPACE)"
-    ),
 ]
 Name = Annotated[str, typer.Option("--name", help="Display name of the worker (default: host:pid)")]
 LeaseTtl = Annotated[int, typer.Option("--lease-ttl-ms", help="Duration of a task's lease")]
@@ -213,7 +190,7 @@ def _with_process(body: Callable[..., None]) -> Callable[..., None]:
         process = Process(**{name: values.pop(name) for name in shared})
         source = context.get_parameter_source("slots")
         process.has_default_slots = source is not None and source.name == "DEFAULT"
-        process.origin, process.endpoints = _reach(
+        process.origin, process.endpoints = reach(
             process.endpoints, process.credentials, process.token, process.namespace
         )
         _prepare(process)
@@ -236,13 +213,7 @@ def common_options(_version: Annotated[bool, version_of("agentnode")] = False) -
 @_with_process
 def run(
     process: Process,
-    module: Annotated[
-        str,
-        typer.Argument(
-            metavar="MODULE[:NAME]",
-            help="Module name or file.py, optionally followed by the name of an Agent in it",
-        ),
-    ],
+    module: Module,
     queues: OwnQueues = "",
     restart_stuck_after: RestartStuck = 0,
     reload: Reload = False,
@@ -250,13 +221,13 @@ def run(
 ) -> None:
     """Serve the handlers of a Python module."""
     if debug and (reload or process.processes > 1):
-        _stop(
+        stop(
             EXIT_USAGE,
             "--debug cannot be combined with --reload or --processes, whose workers have no"
             " terminal for a debugger: remove one of the options",
         )
     if reload and process.exit_when_idle:
-        _stop(EXIT_USAGE, "--exit-when-idle cannot be combined with --reload: remove one of them")
+        stop(EXIT_USAGE, "--exit-when-idle cannot be combined with --reload: remove one of them")
     if reload and not process.parent_pid:
         folders = _source_folders(module)
         # Python knows outdated bytecode by the size of the source and the second of its change.
@@ -267,7 +238,7 @@ def run(
     try:
         registry = load_registry(module)
     except LoadError as error:
-        _stop(EXIT_USAGE, str(error))
+        stop(EXIT_USAGE, str(error))
     config = _config(queues or ",".join(registry.queues), process, restart_stuck_after)
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(RegistryRunner(registry) if debug else runner, config, process, debug=debug)
@@ -312,7 +283,7 @@ def exec_(
     stdout."""
     config = _config(queues, process)
     if shutil.which(command[0]) is None:
-        _stop(EXIT_USAGE, f"command not found: {command[0]!r}")
+        stop(EXIT_USAGE, f"command not found: {command[0]!r}")
     runner = ExecRunner(
         command,
         types=type_ or (),
@@ -324,18 +295,8 @@ def exec_(
     _serve(runner, config, process)
 
 
-def _reach(
-    endpoints: str, credentials: str | None, token: str, namespace: str
-) -> tuple[Origin, str]:
-    """Return where the credentials of the worker come from, and the nodes to ask."""
-    asked = [one.strip() for one in endpoints.split(",") if one]
-    try:
-        origin = origin_of(credentials, token=token, namespace=namespace, endpoints=asked)
-        own = origin.read().endpoints
-        endpoints = endpoints or own or store_for_command("agentnode", origin)
-    except (CredentialsError, StoreError) as error:
-        _stop(EXIT_USAGE, str(error))
-    return origin, endpoints or DEFAULT_ENDPOINTS
+app.command("replay")(offline.replay)
+app.command("check")(offline.check)
 
 
 def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> WorkerConfig:
@@ -352,14 +313,14 @@ def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> W
             restart_stuck_after_ms=restart_stuck_after_ms,
         )
     except ValueError as error:
-        _stop(EXIT_USAGE, str(error))
+        stop(EXIT_USAGE, str(error))
 
 
 def _first_slots(text: str) -> int:
     try:
         return 1 if text == "auto" else int(text)
     except ValueError:
-        _stop(EXIT_USAGE, f"slots: must be an integer or auto, not {text!r}")
+        stop(EXIT_USAGE, f"slots: must be an integer or auto, not {text!r}")
 
 
 def _default_name() -> str:
@@ -387,20 +348,20 @@ def _resources(pairs: Sequence[str]) -> dict[str, int]:
 
 def _prepare(process: Process) -> None:
     if not is_posix():
-        _stop(EXIT_USAGE, needs_posix("a worker"))
+        stop(EXIT_USAGE, needs_posix("a worker"))
     if process.log_format not in logs.FORMATS:
-        _stop(EXIT_USAGE, f"log-format: must be {' or '.join(logs.FORMATS)}")
+        stop(EXIT_USAGE, f"log-format: must be {' or '.join(logs.FORMATS)}")
     if process.log_level not in logs.LEVELS:
-        _stop(EXIT_USAGE, f"log-level: must be one of {', '.join(logs.LEVELS)}")
+        stop(EXIT_USAGE, f"log-level: must be one of {', '.join(logs.LEVELS)}")
     try:
         endpoints_of(process.endpoints)
     except ValueError as error:
-        _stop(EXIT_USAGE, f"endpoints: {error}")
+        stop(EXIT_USAGE, f"endpoints: {error}")
     _first_slots(process.slots)
     if (idle := process.exit_when_idle) is not None and parse_ms(idle) is None:
-        _stop(EXIT_USAGE, f"exit-when-idle: must be a duration such as 30s or 5min, not {idle!r}")
+        stop(EXIT_USAGE, f"exit-when-idle: must be a duration such as 30s or 5min, not {idle!r}")
     if process.processes < 1:
-        _stop(EXIT_USAGE, f"processes: must be 1 or more, not {process.processes}")
+        stop(EXIT_USAGE, f"processes: must be 1 or more, not {process.processes}")
     if process.metrics_listen:
         _metrics_address(process)
     logs.configure(process.log_format, process.log_level)
@@ -410,7 +371,7 @@ def _metrics_address(process: Process) -> tuple[str, int]:
     host, _, port = process.metrics_listen.rpartition(":")
     highest = 65_536 - process.processes
     if not host or not re.fullmatch("[0-9]{1,5}", port) or not 1 <= int(port) <= highest:
-        _stop(
+        stop(
             EXIT_USAGE,
             f"metrics-listen: must be HOST:PORT with a port from 1 to {highest}, such as "
             f"0.0.0.0:7800, not {process.metrics_listen!r}",
@@ -429,7 +390,7 @@ def _serve_metrics(config: WorkerConfig, process: Process) -> Callable[[Worker],
         metrics.serve(*_metrics_address(process))
     except (OSError, UnicodeError) as error:
         why = getattr(error, "strerror", None) or str(error)
-        _stop(EXIT_USAGE, f"cannot serve metrics on {process.metrics_listen}: {why.lower()}")
+        stop(EXIT_USAGE, f"cannot serve metrics on {process.metrics_listen}: {why.lower()}")
     return metrics.observe
 
 
@@ -469,11 +430,11 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process, *, debug: boo
                 )
             )
     except WorkerRefusedError as error:
-        _stop(EXIT_REFUSED, str(error))
+        stop(EXIT_REFUSED, str(error))
     except ClusterUnreachableError as error:
-        _stop(EXIT_UNREACHABLE, str(error))
+        stop(EXIT_UNREACHABLE, str(error))
     except CoordError as error:
-        _stop(EXIT_UNREACHABLE if is_worth_repeating(error) else EXIT_REFUSED, str(error))
+        stop(EXIT_UNREACHABLE if is_worth_repeating(error) else EXIT_REFUSED, str(error))
 
 
 def _restart() -> NoReturn:
@@ -530,13 +491,6 @@ def with_options(arguments: Sequence[str], options: Sequence[str]) -> list[str]:
     """Insert options in front of `--`: what follows it belongs to the command."""
     place = list(arguments).index("--") if "--" in arguments else len(arguments)
     return [*arguments[:place], *options, *arguments[place:]]
-
-
-def _stop(code: int, message: str) -> NoReturn:
-    typer.echo(f"agentnode: {escape_text(message)}", err=True)
-    if path := os.environ.get(REASON_FILE_VARIABLE):
-        Path(path).write_text(escape_text(message), encoding="utf-8")
-    raise typer.Exit(code)
 
 
 def main() -> None:

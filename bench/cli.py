@@ -48,6 +48,7 @@ QUICK_TIMING = Timing(
     waiting_runs=20,
     waiting_s=0.0,
     lost_runs=50,
+    checked_runs=200,
     fleet=20,
     fleet_run_s=3.0,
     active_agents=(10,),

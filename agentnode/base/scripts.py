@@ -7,9 +7,10 @@ workers can still read them."""
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import PurePath
-from typing import Final
+from types import FunctionType
+from typing import Any, Final
 
 _MAIN: Final = ("__main__", "__mp_main__")
 
@@ -32,14 +33,27 @@ def current_module(recorded: str, qualified_name: str) -> str:
     return found.pop() if len(found) == 1 else recorded
 
 
+def members_of(owner: object) -> Mapping[str, Any]:
+    """Return the `__dict__` of a module or class. `getattr` would make a lazy one import itself."""
+    try:
+        members: Mapping[str, Any] = object.__getattribute__(owner, "__dict__")
+    except (AttributeError, TypeError):
+        return {}
+    return members
+
+
 def _definer(module: str, member: str) -> str:
     """Return a module's own name if it defines this member, rather than importing it."""
-    members = getattr(sys.modules.get(module), "__dict__", {})
+    members = members_of(sys.modules.get(module))
     name = str(members.get("__name__"))
-    return name if getattr(members.get(member), "__module__", None) == name else ""
+    found = members.get(member)
+    defined_in = (
+        found.__module__ if type(found) is FunctionType else members_of(found).get("__module__")
+    )
+    return name if defined_in == name else ""
 
 
 def _has_file(module: str, dotted: str) -> bool:
-    path = getattr(sys.modules.get(module), "__dict__", {}).get("__file__") or ""
+    path = members_of(sys.modules.get(module)).get("__file__") or ""
     parts = tuple(dotted.split("."))
     return PurePath(path.removesuffix(".py")).parts[-len(parts) :] == parts

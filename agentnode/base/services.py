@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import field
-from typing import NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar
 
 from agentnode.base.held import HeldTask
 from agentnode.base.lending import LendSlot, keep_slot
@@ -67,6 +67,8 @@ class ContextServices:
     observe: Callable[[Observation], None] | None = None
     # Tests crash the worker here: before and after each command that writes its own journal entry.
     pass_point: Callable[[str], Awaitable[None]] | None = None
+    # An offline replay awaits this, with the call's slot, instead of making an unrecorded call.
+    hold: Callable[[Any], Coroutine[Any, Any, NoReturn]] | None = None
 
 
 async def exposed(services: ContextServices, what: str, request: Callable[[], Awaitable[_T]]) -> _T:

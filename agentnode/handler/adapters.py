@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import Any, NoReturn
@@ -13,6 +13,7 @@ from agentnode.base.tracing import note_model_call
 from agentnode.errors import ReplayError, TaskCancelledError
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.calls import Kind
+from agentnode.replay.changes.dry_run import DryRun
 from agentnode.replay.changes.parking import Change
 from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
@@ -95,3 +96,14 @@ def is_kept(ctx: BaseContext, reason: str) -> bool:
     """Return whether an operator has answered this reason for parking with `--keep`."""
     guard = ctx._run.guard
     return guard is not None and any(note["reason"] == reason for note in guard.past.keeps)
+
+
+def is_offline(ctx: BaseContext) -> bool:
+    """Return whether this is an offline replay, which may not write to the cluster."""
+    return isinstance(ctx._run, DryRun)
+
+
+def may_park_later(ctx: BaseContext, why: Callable[[], str]) -> None:
+    """Let an offline replay ask why a step that it does not run may call `park`, if one may."""
+    if isinstance(ctx._run, DryRun) and parks_on_change(ctx):
+        ctx._run.doubts.append(why)

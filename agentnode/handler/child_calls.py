@@ -117,6 +117,8 @@ class ChildCall(Generic[R]):
         run, task = self._run, asyncio.current_task()
         if task is None or not task.cancelling() or run.is_suspended or run.held.is_cancelled:
             return
+        if run.services.hold is not None:  # an offline replay
+            return
         cancelling = run.journal.start(self._abandon())
         _cancellations.add(cancelling)
         cancelling.add_done_callback(_cancellations.discard)

@@ -143,6 +143,7 @@ class DurableCall:
             if self._slot.cancelled:
                 await self._expect_cancellation()
             recorded = self._slot.failure or run.history.outcome(self._slot)
+            perform = perform if run.services.hold is None else self._never
             work = perform() if recorded is None else self._replay(recorded, read)
             value = await (work if visit is None else self._confirmed(visit, work))
             run.leave(self._call, self._slot, self._commits)
@@ -161,6 +162,10 @@ class DurableCall:
         if self._timeouts_at_start:
             self._warn_of_unrecorded_timeout()
         return value
+
+    async def _never(self) -> Any:
+        assert self._run.services.hold is not None
+        return await self._run.services.hold(self._slot)
 
     def _warn_of_unrecorded_timeout(self) -> None:
         expired = [one for one in self._timeouts_at_start.values() if one.expired()]

@@ -15,6 +15,7 @@ import pydantic_core
 
 from agentnode.base.outcome import text_of
 from agentnode.errors import StepFailedError
+from agentnode.replay import inert
 from agentnode.replay.snapshots import (
     Lost,
     current_name,
@@ -89,7 +90,7 @@ def rebuild(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
 
 def _exact(record: dict[str, Any], call: str, lost: Lost) -> BaseException | None:
     kind = _loaded(record["types"][0])
-    if kind is None:
+    if kind is None or (inert.is_inert.get() and inert.has_hooks(kind)):
         return None
     with contextlib.suppress(Exception):  # the class has its own ideas of how it is made
         if "members" in record and issubclass(kind, BaseExceptionGroup):
@@ -122,6 +123,7 @@ def _validation_error(title: str, problems: list[dict[str, Any]]) -> BaseExcepti
 def _stand_in(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
     kinds = [_loaded(name) for name in record["types"]]
     name = record["types"][0].rpartition(":")[2].rpartition(".")[2]
+    derive: Any = inert.subclass if inert.is_inert.get() else type
     for kind in kinds:
         if kind is None or kind in (Exception, BaseException):
             continue
@@ -133,7 +135,7 @@ def _stand_in(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
             "has_its_type": kind is kinds[0],
         }
         with contextlib.suppress(Exception):  # the class is final, or cannot be combined
-            return _instance(type(name, (kind, StepFailedError), members), record, call, lost)
+            return _instance(derive(name, (kind, StepFailedError), members), record, call, lost)
     error = StepFailedError(f"{call} raised {name}: {record['message']}")
     error.type_name = name
     return error
@@ -147,9 +149,10 @@ def _instance(
 
     base: Any = next(one for one in kind.__mro__ if one.__module__ == "builtins")
     error: BaseException = base.__new__(kind)
-    error.args = tuple(restore(one, "args", lost_here) for one in record["args"])
+    store = inert.store if inert.is_inert.get() else object.__setattr__
+    store(error, "args", tuple(restore(one, "args", lost_here) for one in record["args"]))
     for name, value in record["attributes"].items():
-        object.__setattr__(error, name, restore(value, name, lost_here))
+        store(error, name, restore(value, name, lost_here))
     return error
 
 

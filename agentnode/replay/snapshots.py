@@ -18,7 +18,8 @@ from pathlib import PosixPath
 from typing import Any, Final, NoReturn
 from uuid import UUID
 
-from agentnode.base.scripts import current_module
+from agentnode.base.scripts import current_module, members_of
+from agentnode.replay import inert
 
 _MAX_BYTES: Final = 65_536
 _MAX_ATTRIBUTES: Final = 32
@@ -94,7 +95,8 @@ def restore(data: Any, name: str, lost: Lost) -> Any:
         kind = loaded(content[0])
         if isinstance(kind, type) and issubclass(kind, Enum):
             with contextlib.suppress(ValueError):
-                return kind(restore(content[1], name, lost))
+                value = restore(content[1], name, lost)
+                return inert.member(kind, value) if inert.is_inert.get() else kind(value)
         return Remnant(name, None, {}, lost)
     if tag == "object":
         known = {key: restore(one, f"{name}.{key}", lost) for key, one in content[1].items()}
@@ -114,12 +116,12 @@ def current_name(name: str) -> str:
 
 
 def loaded(name: str) -> Any:
-    """Return what a module that is already imported has under a name, or None."""
+    """Return the class that a module which is already imported has under a name, or None."""
     module, _, qualified = current_name(name).partition(":")
     found: Any = sys.modules.get(module)
     for part in qualified.split("."):
-        found = getattr(found, "__dict__", {}).get(part)
-    return found
+        found = members_of(found).get(part)
+    return found if issubclass(type(found), type) else None
 
 
 def _bounded(value: object) -> list[Any] | None:

@@ -51,6 +51,8 @@ class BlockingCall:
 
     def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
         run, call = self._run, self._call
+        if run.services.hold is not None:
+            perform = self._hold
         run.check()
         found, visit = run.begin(call, self._origin), None
         commits = as_entry or call.kind is Kind.EFFECT
@@ -73,6 +75,10 @@ class BlockingCall:
             run.end(call, visit)
         run.observe(call, self._origin, outcome)
         return value
+
+    def _hold(self) -> Any:
+        assert self._run.services.hold is not None
+        return self._on_loop(self._run.services.hold(self._slot))
 
     def _guarded(self, visit: Visit, work: Callable[[], tuple[bytes, Any]]) -> tuple[bytes, Any]:
         guard = self._run.guard

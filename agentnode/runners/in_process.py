@@ -78,7 +78,7 @@ class RegistryRunner:
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
-        note_applications([getattr(one.function, "__module__", "") for one in registry])
+        note_handlers(registry)
 
     def handler_of(self, held: HeldTask) -> Handler | None:
         """Return the handler for a task, if there is one."""
@@ -123,12 +123,30 @@ class RegistryRunner:
         if handler is None:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
-        run = _run_coroutine if handler.is_async else _run_in_thread
-        outcome = await run(handler, held, services)
+        outcome = await run_handler(handler, _new_run(handler, held, services))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL:
             code = _fingerprint(self._registry, self._registry._revision)
             return Unhandled(outcome.reason, code, outcome.changed)
         return outcome
+
+
+def note_handlers(registry: Registry) -> None:
+    """Let replays find the classes of the handlers' modules."""
+    note_applications([getattr(one.function, "__module__", "") for one in registry])
+
+
+def run_handler(handler: Handler, run: Run) -> Coroutine[Any, Any, Outcome]:
+    """Run one attempt of a handler: see `Runner.run`."""
+    return (_run_coroutine if handler.is_async else _run_in_thread)(handler, run)
+
+
+async def check_input(handler: Handler, run: Run) -> Outcome | None:
+    """Return how an attempt would end if the handler cannot read its input, without calling it."""
+    try:
+        handler._arguments(await _input(handler, run), None)
+    except Exception as error:
+        return _outcome_of(error, handler, run.held)
+    return None
 
 
 @functools.lru_cache(8)
@@ -177,11 +195,11 @@ async def in_task(attempt: Coroutine[Any, Any, Outcome]) -> Outcome:
     return Stopped() if task.cancelled() else task.result()
 
 
-async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
+async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
+    held, services = run.held, run.services
     process, own_task = os.getpid(), asyncio.current_task()
     assert own_task is not None
     held.on_cancel(own_task.cancel)
-    run = _new_run(handler, held, services)
     outcome: Outcome
     around = None
     try:
@@ -239,8 +257,8 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
         raise
 
 
-async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
-    run = _new_run(handler, held, services)
+async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
+    held, services = run.held, run.services
     try:
         await run.load(durable_output=handler.durable_output)
         given = await _input(handler, run)

@@ -37,12 +37,12 @@ _EVER_MS: Final = 366 * 86_400_000
 
 def coroutine_context(task_name: str, client: Callable[[], Client]) -> AsyncTaskContext:
     """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`."""
-    return AsyncTaskContext(_held(task_name), _services(asyncio.get_running_loop(), client))
+    return AsyncTaskContext(_held(task_name), local_services(asyncio.get_running_loop(), client))
 
 
 def plain_context(task_name: str) -> TaskContext:
     """Return a context for a plain function in any thread."""
-    return _PlainContext(_held(task_name), _services(None, _no_client))
+    return _PlainContext(_held(task_name), local_services(None, _no_client))
 
 
 def _no_client() -> Client:
@@ -169,7 +169,8 @@ def _held(task_name: str) -> HeldTask:
     return HeldTask(claim, lease_start=clock.now_s())
 
 
-def _services(loop: Any, client: Callable[[], Client]) -> ContextServices:
+def local_services(loop: Any, client: Callable[[], Client]) -> ContextServices:
+    """Return services that need no cluster."""
     worker, unused = _Worker(), cast("KvApi", None)  # it is for tasks that others had before
     return ContextServices(
         auth=worker,

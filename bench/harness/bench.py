@@ -53,6 +53,7 @@ class Timing:
     suspended: int = 1_000  # tasks that wait with a large journal
     waiting_runs: int = 2_000
     waiting_s: float = 15.0  # of idleness: longer than the lull that starts a snapshot
+    checked_runs: int = 10_000  # that `agentnode check` replays
     lost_runs: int = 1_000  # active on a worker that is killed
     active_agents: tuple[int, ...] = ()  # if empty, search for the most
     model_call_s: float = 1.0

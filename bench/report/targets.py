@@ -48,6 +48,7 @@ from bench.scenarios import (
     tuning,
     workflows,
 )
+from bench.scenarios.concurrency import deploy_check
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
@@ -397,6 +398,13 @@ CLAIMS: tuple[Claim, ...] = (
             ("spare's memory, times the usual", "of_usual", 1.5, "x"),
         )
     ],
+    _value(
+        0,
+        "Checking 10,000 runs, times running them",
+        (deploy_check.NAME, deploy_check.row(10_000), "of_running"),
+        1,
+        "x",
+    ),
     *[
         _value(0, f"Embedded store, {row}: {what}", (one_file.NAME, row, figure), bound, unit)
         for row in one_file.ROWS

@@ -33,7 +33,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
-from bench.scenarios.concurrency import active_agents, waiting_runs
+from bench.scenarios.concurrency import active_agents, deploy_check, waiting_runs
 from bench.scenarios.fleet import workers
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
@@ -59,6 +59,7 @@ SCENARIOS: dict[str, Scenario] = {
         memory.SCENARIO,
         *availability.SCENARIOS,
         lost_worker.SCENARIO,
+        deploy_check.SCENARIO,
         *workers.SCENARIOS,
         waiters.SCENARIO,
         sustained.SCENARIO,

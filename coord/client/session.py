@@ -34,6 +34,7 @@ from coord.client.transport.errors import (
     UnauthenticatedError,
     UnavailableError,
 )
+from coord.client.transport.read_only import check_may_write
 from coord.client.transport.retry import Caller, Deadline, given_up
 from coord.embedded.owners import Owner
 from coord.pb import common_pb2
@@ -276,6 +277,7 @@ class SessionKeeper:
 
     async def get(self, deadline: Deadline) -> Session:
         """Return the live session. It is opened if there is none."""
+        check_may_write()
         if self._closed:
             raise ClientClosedError("the client is closed", "CLIENT_CLOSED")
         if self._session is not None:

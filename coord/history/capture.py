@@ -232,7 +232,7 @@ class Capture:
             terms = " ".join([terms, *more])
         if task.journal_size or task.spending is not None or flow is not None:
             given = None if flow is None else workflows.input_of(self._state, task)
-            body += (self._steps_of(serial), _spending_of(task), given)
+            body += (self._steps_of(serial), _spending_of(task), given, task.options.payload_form)
         self._add(head, terms, error, body)
 
     def _add_blocks(self, completions: list[Completion]) -> None:

@@ -113,6 +113,7 @@ class TaskBody(NamedTuple):
     steps: tuple[tuple[Any, ...], ...] = ()
     spending: tuple[Mapping[int, Amounts], Mapping[int, Amounts]] | None = None
     flow_input: tuple[Any, ...] | None = None
+    payload_form: int = 0
 
 
 class FlowInput(NamedTuple):
@@ -125,6 +126,7 @@ class FlowInput(NamedTuple):
     arguments: tuple[tuple[Any, ...], ...]
     of_workflow: Value
     parts: tuple[tuple[Any, ...], ...]
+    is_value: bool = False
 
 
 class WorkflowBody(NamedTuple):

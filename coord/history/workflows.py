@@ -82,7 +82,13 @@ def input_of(state: State, task: Task) -> FlowInput | None:
         for one, results in zip(found.before, handed_out, strict=True)
     )
     return FlowInput(
-        found.payload, found.items, before, found.arguments, found.of_workflow, found.parts
+        found.payload,
+        found.items,
+        before,
+        found.arguments,
+        found.of_workflow,
+        found.parts,
+        found.is_value,
     )
 
 

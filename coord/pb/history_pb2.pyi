@@ -151,7 +151,7 @@ class GetRunRequest(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ..., keep_inputs: bool = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
-    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset")
+    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete")
     class ChargesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -171,6 +171,10 @@ class GetRunResponse(_message.Message):
     NODES_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FORM_FIELD_NUMBER: _ClassVar[int]
+    FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENT_NAMES_FIELD_NUMBER: _ClassVar[int]
+    INPUT_INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     run: Run
     input: bytes
@@ -183,7 +187,11 @@ class GetRunResponse(_message.Message):
     nodes: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.WorkflowNode]
     events: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.WorkflowEvent]
     next_offset: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ...) -> None: ...
+    payload_form: int
+    feature_level: int
+    argument_names: _containers.RepeatedScalarFieldContainer[str]
+    input_incomplete: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: bool = ...) -> None: ...
 
 class GetCostRequest(_message.Message):
     __slots__ = ("by", "queue", "labels", "since_unix_ms", "until_unix_ms", "task_id", "workflow_id", "omit_descendants", "interval_ms", "list_calls", "limit", "before_revision")

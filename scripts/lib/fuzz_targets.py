@@ -52,7 +52,7 @@ from coord.wal.snapshot_format import SnapshotDecoder
 from coord.wal.snapshot_format import SnapshotFormatError as ContainerError
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
-from scripts.lib import fuzz_backups, fuzz_options, fuzz_web
+from scripts.lib import fuzz_backups, fuzz_options, fuzz_runs, fuzz_web
 from tests.support.codec_samples import all_samples, bytes_of
 
 _GOLDEN: Final = Path(__file__).resolve().parents[2] / "tests" / "golden"
@@ -205,6 +205,7 @@ TARGETS: Final[dict[str, Target]] = {
     "tokens": Target(_tokens, _token_seeds),
     "workflows": Target(_workflows, _workflow_seeds),
     "backups": Target(fuzz_backups.run, fuzz_backups.seeds),
+    "runs": Target(fuzz_runs.run, fuzz_runs.seeds),
     "json": Target(fuzz_web.run_json, fuzz_web.json_seeds),
     "forms": Target(fuzz_web.run_form, fuzz_web.form_seeds),
     "cron": Target(fuzz_options.run_cron, fuzz_options.cron_seeds),

@@ -315,7 +315,17 @@ FOLDER_ORDER = {
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
         *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),
     ),
-    "agentnode": ("hosting", "process", "worker", "runners", "sdk", "handler", "replay", "base"),
+    "agentnode": (
+        "offline",
+        "hosting",
+        "process",
+        "worker",
+        "runners",
+        "sdk",
+        "handler",
+        "replay",
+        "base",
+    ),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
 ENTRY_POINTS = {

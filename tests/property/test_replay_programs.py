@@ -9,6 +9,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from agentnode.replay.changes.comparison import Comparison
+from agentnode.replay.changes.guard import Guard
 from tests.support.edit_trials import run_edited
 from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench
@@ -76,6 +77,20 @@ async def test_the_trials_notice_an_edit_that_goes_undetected(monkeypatch):
     monkeypatch.setattr(Comparison, "missed", lambda *_: [])
     with pytest.raises(AssertionError, match="continued, and saw"):
         await run_edited(41)
+
+
+@pytest.mark.parametrize(
+    "seeds", [pytest.param(12, marks=pytest.mark.slow), pytest.param(200, marks=pytest.mark.long)]
+)
+async def test_check_predicts_what_the_deploy_does(seeds):
+    verdicts = {(await run_edited(seed, previews=True))[2] for seed in range(seeds)}
+    assert verdicts == {"continue", "parked", "undecided"}
+
+
+async def test_the_trials_notice_a_check_that_promises_too_much(monkeypatch):
+    monkeypatch.setattr(Guard, "may_park_after", lambda *_: False)
+    with pytest.raises(AssertionError, match=r"check said \['continue'"):
+        await run_edited(41, previews=True)
 
 
 def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():

@@ -1,7 +1,8 @@
 """Runs a generated handler up to a wait, edits one of its steps, and lets it continue.
 
 The run must end with its recorded past, or be parked. A parked run must end with that past after a
-rollback, and must end at all after an operator's rerun.
+rollback, and must end at all after an operator's rerun. `agentnode check` must predict which of the
+two happens, both before and after the last signal, unless it is undecided.
 
 python -m tests.support.edit_trials FIRST:LAST
 """
@@ -17,7 +18,10 @@ from unittest import mock
 import structlog
 
 from agentnode import Agent, Context, Retry
+from agentnode.offline.check import Check
+from agentnode.offline.compare import compare
 from coord.client import Budget
+from coord.client.runs.recordings import read_recording
 from coord.testing import LocalCluster
 from tests.support.handler_programs import LIMIT, NOT_CAUGHT, SIGNALS, Run, World, draw
 
@@ -73,7 +77,8 @@ class EditedRun(Run):
 
 
 class EditTrial:
-    def __init__(self, cluster, seed):
+    def __init__(self, cluster, seed, previews=False):
+        self._previews, self.verdicts = previews, []
         self._cluster, self._rng = cluster, random.Random(seed)
         self._program = draw(self._rng, self._rng.choice([4, 8, 12]))
         self._world = World(seed, self._tick)
@@ -120,6 +125,26 @@ class EditTrial:
             await task.signal(self._rng.choice(SIGNALS), f"s{number}")
         raise AssertionError("the run did not reach its last wait")
 
+    async def _check(self, agent):
+        report = await Check(agent.registry, self._cluster.client, ["default"]).run()
+        (verdict,) = report.counts
+        return verdict
+
+    async def _difference(self, agent, task):
+        recording = await read_recording(self._cluster.client, task.task_id)
+        return (await compare(agent.registry, recording, None)).difference
+
+    async def _approve_between_checks(self, task, edit, target, about):
+        old, new = self._release()[0], self._release(edit, target)[0]
+        assert await self._check(old) == "continue", f"check of unchanged code: {about}"
+        assert not (found := await self._difference(old, task)), f"{found}: {about}"
+        assert edit == "none" or await self._difference(new, task), f"replay matched: {about}"
+        self.verdicts = [await self._check(new)]
+        await task.signal("approved")
+        self.verdicts.append(await self._check(new))
+        is_decided = "undecided" not in self.verdicts
+        assert is_decided or edit in ("setting", "rename", "add"), f"check is undecided: {about}"
+
     async def run(self):
         """Return the edit, and how the run has ended."""
         cluster, tasks = self._cluster, self._cluster.client.tasks
@@ -131,11 +156,16 @@ class EditTrial:
         edit = self._rng.choice([one for one in EDITS if before.targets(one)] or ["none"])
         target = self._rng.choice(before.targets(edit) or [""])
         about = f"{edit} at {target!r} in {self._program}"
-        await task.signal("approved")
+        if self._previews:
+            await self._approve_between_checks(task, edit, target, about)
+        else:
+            await task.signal("approved")
         async with cluster.work(self._release(edit, target)[0]):
             await cluster.advance(150)
             why = await tasks.explain(task.task_id)
             ending = "continued"
+            real = "parked" if "PARKED" in why.reasons else "continue"
+            assert {*self.verdicts} <= {real, "undecided"}, f"check said {self.verdicts}: {about}"
             if "PARKED" in why.reasons:
                 assert edit in ("prompt", "setting", "rename"), f"{why.summary}: {about}"
                 ending = self._rng.choice(["rolled back", "kept", "rerun"])
@@ -165,17 +195,18 @@ class EditTrial:
         return edit, ending
 
 
-async def run_edited(seed):
+async def run_edited(seed, *, previews=False):
     async with LocalCluster() as cluster:
         await cluster.client.limits.set(LIMIT, budget=Budget(10**12))
-        return await EditTrial(cluster, seed).run()
+        trial = EditTrial(cluster, seed, previews)
+        return *await trial.run(), *trial.verdicts
 
 
 async def _main(seeds):
     endings = Counter()
     for seed in seeds:
         try:
-            endings[await run_edited(seed)] += 1
+            endings[await run_edited(seed, previews=True)] += 1
         except Exception as error:
             endings["failed"] += 1
             print(f"seed {seed}: {type(error).__name__}: {error}\n", flush=True)

@@ -6,7 +6,7 @@ import math
 import threading
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
@@ -134,6 +134,15 @@ class Comparison:
             self._has_caught_up = 0 < self._furthest >= self._past.finish_line
             return math.inf if self._has_caught_up else 0
         return math.inf if self._has_caught_up else self._passed.get(branch, 0)
+
+    def is_past_horizon_after(self, visits: Sequence[Visit]) -> bool:
+        """Treat these calls as ended. Return whether the run has then reached its last commitment,
+        and none of their branches has yet to take an outcome from before it."""
+        for visit in visits:
+            self.end(visit)
+        ended = (replace(one, passed=self._progress(one.origin.branch)) for one in visits)
+        is_behind = any(any(self.missed(one)) for one in ended)
+        return self._furthest >= self._past.finish_line and not is_behind
 
     # ---- what is missing
 

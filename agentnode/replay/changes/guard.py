@@ -423,6 +423,14 @@ class Guard:
         item = JournalWrite(JournalState.STEP, key, json.dumps(content).encode())
         await self._run.journal.write_in_order(item)
 
+    # ---- offline replay
+
+    def may_park_after(self, visits: Sequence[Visit]) -> bool:
+        """Return whether the run could still be parked once these open calls have ended."""
+        if self._trying or self._held or any(one.has_skipped() for one in self._added):
+            return True
+        return not self._comparison.is_past_horizon_after(visits)
+
     # ---- other branches
 
     async def _catch_up(

@@ -15,6 +15,7 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.approvals import approvals, approve, reject, warn_if_approval
 from coord.cli.tasks.bulk_actions import task_app
+from coord.cli.tasks.export import export
 from coord.cli.tasks.follow import follow
 from coord.cli.tasks.journal import journal
 from coord.cli.tasks.priority import SignedCommand, set_priority
@@ -292,6 +293,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
 
 
 remote(app, "journal")(journal)
+remote(app, "export")(export)
 remote(app, "parked")(parked)
 remote(app, "resolve")(resolve)
 app.add_typer(task_app)

@@ -28,6 +28,7 @@ from coord.client.transport.errors import (
     ResourceExhaustedError,
     UnavailableError,
 )
+from coord.client.transport.read_only import check_may_write
 from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
 from coord.records import dataclass
 
@@ -83,6 +84,7 @@ class Batcher(Generic[Item, Result]):
     ) -> Sequence[Result]:
         """Return one result for each item. The `items` stay together in one call. If the caller is
         cancelled before they were sent, they are not sent."""
+        check_may_write()
         if self._closed or self._is_full(size_bytes):
             await self._wait_for_room(size_bytes, deadline)
         loop = self._loop

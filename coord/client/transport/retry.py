@@ -37,6 +37,7 @@ from coord.client.transport.errors import (
     is_no_trust,
 )
 from coord.client.transport.liveness import ANSWER_WITHIN_S
+from coord.client.transport.read_only import check_may_write
 from coord.client.transport.stale import Stale
 from coord.durations import backoff
 
@@ -142,6 +143,8 @@ class Caller:
         call on purpose. `after` is the error of a first attempt that was made in another way.
         `on_failure` is given the error of each attempt that failed. A `last` call belongs to the
         end of the client."""
+        if not reads:
+            check_may_write()
         attempts = _Attempts(deadline, repeatable, reads=reads, on_failure=on_failure)
         if after is not None:
             attempts.failed(after)

@@ -62,6 +62,7 @@ from coord.core.tasks.mail import Restart
 from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.workflows.queries.views import grace_of
+from coord.core.workflows.state.records import FlowNode
 from coord.pb import cluster_pb2, common_pb2, task_pb2
 
 _DELETED_AT_ONCE: Final = 500  # tasks of a queue: some 5 ms of work
@@ -259,12 +260,15 @@ class ClaimResponse:
         self._lookup = lookup
         self._room = MAX_HANDOVERS_BYTES
 
-    def add(self, handed_out: HandedOut) -> int:
+    def add(
+        self, handed_out: HandedOut, task: Task | None = None, node: FlowNode | None = None
+    ) -> int:
         """Add a task, unless it was lost meanwhile: a repeated claim is answered with the first
-        reply. Return how much work that was beside the usual: see `part_of`."""
+        reply. Return how much work that was beside the usual: see `part_of`. A preview passes
+        the `task`, which need not be held."""
         task_id, token, attempt, lease_ttl_ms = handed_out
         lookup, work = self._lookup, 0
-        task = lookup.claimed_task(task_id, token)
+        task = lookup.claimed_task(task_id, token) if task is None else task
         if task is None:
             return 0
         claimed = self._add(
@@ -286,7 +290,7 @@ class ClaimResponse:
             if (task.cache_key or task.kept or task.flow) and state.level >= SHARING_LEVEL:
                 claimed.feeds_cache = bool(dependents(state.task_tables, task))
         if task.flow is not None:
-            claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read)
+            claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read, node)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):
             claimed.has_pointers = True
         if task.options.payload_form:

@@ -7,6 +7,7 @@ the checkpoints say where to continue."""
 from __future__ import annotations
 
 import base64
+import json
 import uuid
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -22,8 +23,11 @@ from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from agentnode.handler.adapters import (
     distinct_steps,
     is_kept,
+    is_offline,
+    may_park_later,
     park,
     parks_on_change,
+    recorded_steps,
     source_of,
     was_parked,
     with_input,
@@ -92,6 +96,7 @@ async def run_graph(
     thread = f"{ctx.task_id}-{run_id}" if named is None else str(named)
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
     run = _Run(ctx, graph, input, config, context, stream, run_id, start, code)
+    may_park_later(ctx, run.why_undecided)
     answers: dict[str, Any] = {}
     while True:
         with distinct_steps(ctx):
@@ -99,7 +104,7 @@ async def run_graph(
             turn = await ctx.step(function, answers, key=f"langgraph/{run.id}/{run.turns}")
         run.turns += 1
         if not turn["interrupts"]:
-            if named is None:
+            if named is None and not is_offline(ctx):
                 await saver.adelete_thread(thread)
             form, data = turn["output"]
             return saver.serde.loads_typed((form, base64.b64decode(data)))
@@ -197,6 +202,19 @@ class _Run:
                 return event.value
             self.ctx.logger.warning("answer ignored: `accept` rejected it", thread=self.thread)
             ignored += 1
+
+    def why_undecided(self) -> str:
+        """Return why the next turn may park the run, or ""."""
+        prefix = f"langgraph/{self.id}/"
+        turns = [
+            one
+            for key, one in recorded_steps(self.ctx)
+            if key.removeprefix(prefix).isdigit() and key.startswith(prefix)
+        ]
+        last = json.loads(turns[-1]) if turns else {}
+        if not last.get("interrupts") or last.get("code") == self.code:
+            return ""
+        return "the graph has changed, and only running it shows whether it keeps its interrupt"
 
     async def _has_begun(self) -> bool:
         """Return whether the thread has this run's input. Raises if it has moved on since."""

@@ -20,6 +20,7 @@ from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import run_agent
 from coord.integrations.pydantic_ai import CoordDurability
 from coord.integrations.pydantic_ai.approvals import Approvals
+from tests.support.offline import checked, replayed
 
 pytestmark = pytest.mark.slow
 
@@ -231,3 +232,13 @@ async def test_a_removed_tool_parks_an_openai_run_until_it_is_restored(cluster, 
     desk.tools = "aB"
     cluster.work(desk.app)
     assert await desk.outcome() == ("b1", "a0")
+
+
+@pytest.mark.parametrize("framework", ["pydantic", "openai"])
+async def test_an_offline_replay_calls_neither_model_nor_tools(cluster, framework):
+    desk = await Desk("ab c", "abC").start(cluster, framework)
+    assert (await checked(cluster.client, desk.app)).counts == {"continue": 1}
+    assert "Match" in await replayed(cluster.client, desk.app, desk.handle.task_id)
+    await desk.answer(True)
+    assert "the recorded result" in await replayed(cluster.client, desk.app, desk.handle.task_id)
+    assert (await desk.outcome(), desk.turn) == (("c1", "a0 b0 c1"), 2)

@@ -19,6 +19,7 @@ from langgraph.types import interrupt
 from agentnode import Agent, Context
 from coord.integrations.langgraph import run, run_graph
 from coord.integrations.langgraph.fingerprint import fingerprint_of
+from tests.support.offline import replayed, verdicts
 
 pytestmark = pytest.mark.slow
 
@@ -236,3 +237,16 @@ async def test_parallel_nodes_in_threads(cluster):
     for answer in "old", "old", "new":
         await shop.handle.signal("resume", answer)
     assert await shop.result() == ["a: old", "B: new"]
+
+
+async def test_a_check_does_not_vouch_for_a_changed_graph(cluster):
+    shop, client = Shop(cluster, is_nested=False), cluster.client
+    shop.deploy(review=shop.asks("pay?"))
+    await shop.start()
+    assert await verdicts(client, shop.agent) == {"continue": 1}
+    shop.deploy()
+    assert await verdicts(client, shop.agent) == {"undecided": 1}
+    shop.deploy(review=shop.asks("pay?"))
+    await shop.answer("yes")
+    assert "returns the recorded result" in await replayed(client, shop.agent, shop.handle.task_id)
+    assert shop.ran == ["review", "pay"]

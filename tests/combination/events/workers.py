@@ -2,6 +2,7 @@
 
 from tests.combination.parts import Event
 from tests.combination.program import Program
+from tests.support.offline import checked
 
 
 class Crash(Event):
@@ -25,6 +26,8 @@ class Deploy(Event):
     async def strike(self):
         trial = self.trial
         old, trial.program = trial.workers, Program(trial, "second")
+        report = await checked(self.client, trial.program.agent)
+        assert report.is_safe, report.groups
         trial.workers = trial.start_workers(trial.program)
         await trial.cluster.advance(1)
         if trial.has("versions"):

@@ -38,6 +38,7 @@ from coord.pb import workflow_pb2
 from coord.pointers import MARK, TOO_LARGE_TO_SHOW
 from coord.rpc.paging import MAX_PAGE_BYTES
 from coord.rpc.services.workflows.messages import event_message, node_message, workflow_message
+from coord.workflow.arguments import grouped
 
 _MAX_PAGE_ITEMS: Final = 1_000
 _WITH_ERROR: Final = frozenset({"failed", "lost", "cancelled"})
@@ -130,10 +131,14 @@ def run_response(
     if found.run.head.queue:
         task = TaskBody(*found.body)
         response.idempotency_key = task.idempotency_key
+        response.payload_form = task.payload_form
         if with_values:
             given = read(task.payload)
             if task.flow_input is not None:
-                given = _flow_input(FlowInput(*task.flow_input), read)
+                parts = FlowInput(*task.flow_input)
+                given = _flow_input(parts, read)
+                response.argument_names.extend(_argument_names(parts))
+                response.input_incomplete = any(one[2] is None for one in parts.before)
             response.input, response.result = _shown(given), _shown(read(task.result))
         items = _attempt_items(response, attempt_messages(found))
         items += _step_items(response, task, read, request)
@@ -236,6 +241,13 @@ def _flow_input(given: FlowInput, read: Read) -> bytes:
     elif given.parts:
         payload = composed(_parts(given.parts), read)
     return input_in(part, payload)
+
+
+def _argument_names(given: FlowInput) -> list[str]:
+    if given.arguments:
+        arguments = [Argument(*one) for one in given.arguments]
+        return [name for name, _ in grouped([(one.name, one.in_list, None) for one in arguments])]
+    return [""] * (len(given.before) or bool(given.items or given.is_value))
 
 
 def _read_result(result: Value | None, read: Read) -> bytes | None:

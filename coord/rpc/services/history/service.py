@@ -136,9 +136,9 @@ class HistoryService:
         if found.run is None:
             raise self._not_found(request)
         caller = backend.rules.caller(call)
-        return backend.show(
-            await backend.with_values(call, partial(run_response, found, request, caller))
-        )
+        response = await backend.with_values(call, partial(run_response, found, request, caller))
+        response.feature_level = backend.state.level
+        return backend.show(response)
 
     async def status(self, call: Call) -> bytes:
         """Return the settings, and the state of this node's history."""

@@ -32,6 +32,7 @@ from coord.rpc.needs import named, queues_of, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.scheduling_messages import blockers
+from coord.rpc.services.tasks.claim_preview import show_claim
 from coord.rpc.services.tasks.claims import Claiming
 from coord.rpc.services.tasks.messages import MAX_TASK_BYTES, queue_info, show_relatives, task_info
 from coord.rpc.services.tasks.payloads import PayloadReader
@@ -134,8 +135,10 @@ class TaskService:
         def show() -> bytes:
             state, now_ms = backend.state, backend.clock.now_ms()
             info = checked(queries.get_task(state, request.task_id, now_ms, call.namespace))
-            shown = task_info(info, reader, omit_payload=request.omit_payload)
-            if info.place is not None and not request.omit_payload:
+            shown = task_info(info, reader, omit_payload=request.omit_payload or request.with_claim)
+            if request.with_claim:
+                show_claim(state, call, shown, reader.read)
+            elif info.place is not None and not request.omit_payload:
                 shown.input = input_shown(state, state.tasks[info.create_revision], reader.read)
             since_ms = state.tasks[info.create_revision].since_ms
             shown.since_unix_ms = max(0, state.wall_ms - (state.now_ms - since_ms))
@@ -152,6 +155,8 @@ class TaskService:
         task = state.tasks.get(serial_of(request.task_id))
         if task is None or task.queue[0] != call.namespace:
             return 0
+        if request.with_claim:
+            return MAX_TASK_BYTES
         given = 0 if request.omit_payload else claim_size(state.level, state.task_tables, task)
         return min(given + size_of(task.result), MAX_TASK_BYTES)
 
@@ -176,7 +181,10 @@ class TaskService:
             info = queries.task_info(
                 backend.state, backend.state.tasks[serial], backend.clock.now_ms()
             )
-            return task_info(info, reader, omit_payload=request.omit_payload)
+            shown = task_info(info, reader, omit_payload=request.omit_payload or request.with_claim)
+            if request.with_claim:
+                show_claim(backend.state, call, shown, reader.read)
+            return shown
 
         page = await page_of(
             lambda count, behind: task_step(

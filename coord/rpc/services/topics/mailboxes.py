@@ -138,6 +138,8 @@ class MailboxService:
             task_id=task_id_of(instance) if instance else "",
             blocked=self._why_blocked(name),
         )
+        if (saved := tables.saved.get(name)) is not None:
+            info.saved_by_task_id = task_id_of(saved.task)
         if subscription is not None:
             found = subscription_info(tables.topics, subscription, self._backend.clock.now_ms())
             info.unread, info.oldest_ms = found.lag, found.lag_ms

@@ -1,0 +1,1 @@
+"""Replay without a worker: `agentnode replay`, `agentnode check` and `coord.testing.replay`."""

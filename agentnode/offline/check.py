@@ -1,0 +1,164 @@
+"""The preview of a deploy: the verdicts for all unfinished runs, grouped by cause."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from agentnode.handler.registry import Registry
+from agentnode.offline.preview import Preview, Verdict, preview
+from coord.client import Client, NotFoundError, PermissionDeniedError
+from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
+from coord.client.paging import Pager
+from coord.client.runs.recordings import (
+    Recording,
+    RecordingError,
+    pinned_version,
+    read_recording,
+    recording_of,
+    unfinished_tasks,
+)
+from coord.pb.mailbox_pb2 import ListMailboxesRequest
+from coord.pb.task_pb2 import TaskInfo
+
+DEFAULT_TIMEOUT_S: Final = 30.0
+_CONCURRENT_RUNS: Final = 32
+_MAX_CAUSES: Final = 200
+_OTHER_CAUSES: Final = "other causes"
+_PARTICULARS: Final = re.compile(r" \(call \d+\)|\b(?:t?\d+|[0-9a-f]{16,})\b|input_value=.*")
+
+_Job = Callable[[], Awaitable[None]]
+
+
+@dataclass(slots=True)
+class Group:
+    """Runs whose causes differ only in numbers and IDs. `cause` is that of the first one."""
+
+    verdict: Verdict
+    type: str
+    cause: str
+    task_ids: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Report:
+    """The runs by verdict. `groups` has those that do not simply continue."""
+
+    counts: Counter[Verdict] = field(default_factory=Counter)
+    groups: dict[tuple[str, str, str], Group] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def is_safe(self) -> bool:
+        """True if no run is known to be stopped by the deploy."""
+        return not (self.counts["parked"] or self.counts["failed"] or self.counts["unhandled"])
+
+    def add(self, task_id: str, task_type: str, found: Preview) -> None:
+        """Count a run."""
+        verdict, cause = found
+        self.counts[verdict] += 1
+        if verdict == "continue":
+            return
+        key = verdict, task_type, cause if verdict == "skipped" else _PARTICULARS.sub("", cause)
+        if key not in self.groups and len(self.groups) >= _MAX_CAUSES:
+            key, task_type, cause = (verdict, "", ""), "", _OTHER_CAUSES
+        self.groups.setdefault(key, Group(verdict, task_type, cause)).task_ids.append(task_id)
+
+
+@dataclass(slots=True)
+class Check:
+    """One check. Without `types`, it covers all tasks of the queues. It skips runs that are pinned
+    to another version, unless that is in `moved`."""
+
+    registry: Registry
+    client: Client
+    queues: Sequence[str]
+    types: Collection[str] = ()
+    moved: Collection[str] = ()
+    timeout_s: float = DEFAULT_TIMEOUT_S
+    report: Report = field(default_factory=Report)
+
+    async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
+        """Check every run, and report how many of how many are done. Raises CoordError."""
+        total, running = await self._count(), set[asyncio.Future[None]]()
+
+        async def until_at_most(count: int) -> None:
+            while len(running) > count:
+                done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+                running.difference_update(done)
+                await asyncio.gather(*done)
+                on_progress(checked := self.report.counts.total(), max(checked, total))
+
+        try:
+            async for job in self._jobs():
+                running.add(asyncio.ensure_future(job()))
+                await until_at_most(_CONCURRENT_RUNS - 1)
+            await until_at_most(0)
+        finally:
+            for one in running:
+                one.cancel()
+        return self.report
+
+    async def _count(self) -> int:
+        total = 0
+        for queue in self.queues:
+            try:
+                info = await self.client.queues.get(queue)
+            except NotFoundError:
+                self.report.warnings.append(f"queue {queue!r} does not exist in this namespace")
+            else:
+                total += info.ready + info.scheduled + info.claimed + info.suspended
+        return total
+
+    async def _jobs(self) -> AsyncIterator[_Job]:
+        for queue in self.queues:
+            async for info in unfinished_tasks(self.client, queue):
+                if not self.types or info.spec.type in self.types:
+                    yield partial(self._check_task, info)
+        for name, agent in self.registry.mailboxes.items():
+            spec = agent.spec
+            if spec.queue in self.queues and (not self.types or spec.type in self.types):
+                async for task_id in self._saved_states(name):
+                    yield partial(self._check_state, task_id, spec.type)
+
+    async def _check_task(self, info: TaskInfo) -> None:
+        version = pinned_version(info)
+        if version not in ("", self.registry.version, *self.moved):
+            found = Preview("skipped", f"pinned to version {version!r}")
+        else:
+            found = await self._preview(recording_of(self.client, info))
+        self.report.add(info.task_id, info.spec.type, found)
+
+    async def _preview(self, reading: Awaitable[Recording]) -> Preview:
+        try:
+            return await preview(self.registry, await reading, self.client, self.timeout_s)
+        except (RecordingError, NotFoundError, PermissionDeniedError) as error:
+            return Preview("undecided", f"the run cannot be read: {error}")
+
+    async def _saved_states(self, agent: str) -> AsyncIterator[str]:
+        """Yield the dead and cancelled tasks whose states the next messages will resume."""
+        pages = Pager(self.client._core, None).pages(
+            LIST_MAILBOXES, ListMailboxesRequest(prefix=agent), "mailboxes", after_name="name"
+        )
+        try:
+            async for reply in pages:
+                for one in reply.mailboxes:
+                    if one.saved_by_task_id and f"{one.name}/".startswith(f"{agent}/"):
+                        yield one.saved_by_task_id
+        except PermissionDeniedError as error:
+            self.report.warnings.append(
+                f"the states that dead tasks of agent {agent!r} have left were not checked: {error}"
+            )
+
+    async def _check_state(self, task_id: str, task_type: str) -> None:
+        async def state() -> Recording:
+            found = await read_recording(self.client, task_id)
+            claim = found.claim._replace(type=task_type, handover=None)
+            return Recording(claim, "ready").with_journal(found.journal[:1])
+
+        self.report.add(task_id, task_type, await self._preview(state()))

@@ -1,0 +1,152 @@
+"""The options of `agentnode replay` and `agentnode check`. A worker imports nothing else here."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import re
+import sys
+from collections.abc import Callable, Coroutine
+from contextlib import redirect_stdout
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, NoReturn
+
+import typer
+
+from agentnode.base import identity, logs
+from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.errors import LoadError
+from agentnode.handler.registry import Registry
+from agentnode.process.options import (
+    EXIT_REFUSED,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    Credentials,
+    Endpoints,
+    Module,
+    Namespace,
+    Token,
+    reach,
+    stop,
+)
+from agentnode.runners.in_process import note_handlers
+from agentnode.runners.loading import load_registry
+from agentnode.runners.loop import new_loop
+from coord.client.transport.endpoints import endpoints_of
+from coord.client.transport.read_only import refusing_writes
+from coord.durations import parse_ms
+from coord.escapes import json_text
+
+if TYPE_CHECKING:
+    from agentnode.offline.commands import Answer
+
+Output = Annotated[str, typer.Option("-o", "--output", metavar="table|json", help="Output format")]
+
+
+def replay(
+    module: Module,
+    source: Annotated[
+        str,
+        typer.Argument(metavar="ID|FILE", help="Task id, or a file from 'coord task export'"),
+    ],
+    output: Output = "table",
+    endpoints: Endpoints = "",
+    credentials: Credentials = None,
+    token: Token = "",
+    namespace: Namespace = "",
+) -> None:
+    """Replay a run through local code, and show the first difference.
+
+    No step or effect runs, but the code outside steps does. Exits with 1 if the code differs."""
+    from agentnode.offline import commands
+    from coord.client.runs.recordings import RecordingError
+
+    if re.fullmatch("t[0-9]+", source):
+        nodes = _read_from(endpoints, credentials, token, namespace)
+        work = partial(commands.replay_task, task_id=source, endpoints=nodes)
+    else:
+        work = partial(commands.replay_file, path=os.path.abspath(source))
+    try:
+        _offline(module, output, work)
+    except RecordingError as error:
+        stop(EXIT_USAGE, f"cannot replay {source}: {error}")
+
+
+def check(
+    module: Module,
+    queues: Annotated[
+        str, typer.Option("--queues", help="Queues to check: a,b,c (default: those of the agent)")
+    ] = "",
+    type_: Annotated[
+        list[str] | None, typer.Option("--type", help="Check only tasks of this type; repeatable")
+    ] = None,
+    move_from: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--move-from", metavar="VERSION", help="Include runs pinned to this version; repeatable"
+        ),
+    ] = None,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Also exit with 1 if a run is undecided")
+    ] = False,
+    run_timeout: Annotated[
+        str,
+        typer.Option("--run-timeout", metavar="DURATION", help="Time limit for one run's replay"),
+    ] = "30s",
+    output: Output = "table",
+    endpoints: Endpoints = "",
+    credentials: Credentials = None,
+    token: Token = "",
+    namespace: Namespace = "",
+) -> None:
+    """Preview a deploy: replay all unfinished runs through local code.
+
+    No step or effect runs, but the code outside steps does. Exits with 1 if a run would be parked,
+    fail or have no handler."""
+    from agentnode.offline import commands
+
+    if not (timeout_ms := parse_ms(run_timeout)):
+        stop(EXIT_USAGE, f"run-timeout: must be a duration such as 30s, not {run_timeout!r}")
+    nodes = _read_from(endpoints, credentials, token, namespace)
+    options = {"types": type_ or (), "moved": move_from or (), "timeout_s": timeout_ms / 1_000}
+
+    def work(registry: Registry) -> Coroutine[Any, Any, Answer]:
+        names = [*dict.fromkeys(filter(None, map(str.strip, queues.split(","))))] or registry.queues
+        if not names:
+            stop(EXIT_USAGE, "the handlers declare no queue: pass --queues")
+        return commands.check(registry, module, nodes, names, strict=strict, **options)
+
+    _offline(module, output, work)
+
+
+def _read_from(endpoints: str, credentials: str | None, token: str, namespace: str) -> str:
+    """Make the credentials those of this process, and return the nodes to ask."""
+    origin, endpoints = reach(endpoints, credentials, token, namespace)
+    try:
+        endpoints_of(endpoints)
+    except ValueError as error:
+        stop(EXIT_USAGE, f"endpoints: {error}")
+    identity.keep(origin)
+    return endpoints
+
+
+def _offline(
+    module: str, output: str, work: Callable[[Registry], Coroutine[Any, Any, Answer]]
+) -> NoReturn:
+    if output not in ("table", "json"):
+        stop(EXIT_USAGE, f"output: must be table or json, not {output!r}")
+    logs.configure(level="warning")
+    try:
+        with refusing_writes(), redirect_stdout(sys.stderr if output == "json" else sys.stdout):
+            registry = load_registry(module)
+            note_handlers(registry)
+            gc.freeze()  # collections would scan the application again for every few runs
+            with asyncio.Runner(loop_factory=new_loop) as loop:
+                answer = loop.run(work(registry))
+    except LoadError as error:
+        stop(EXIT_USAGE, str(error))
+    except CoordError as error:  # 1 would say that the code differs
+        stop(EXIT_UNREACHABLE if is_worth_repeating(error) else EXIT_USAGE, str(error))
+    typer.echo(json_text(answer.json, 2) if output == "json" else answer.text)
+    raise typer.Exit(0 if answer.has_passed else EXIT_REFUSED)

@@ -1,0 +1,93 @@
+"""What `agentnode replay` and `agentnode check` do once their options are parsed."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Final, NamedTuple
+
+from agentnode.handler.registry import Registry
+from agentnode.offline import text
+from agentnode.offline.check import Check
+from agentnode.offline.compare import compare
+from coord.client import Client
+from coord.client.runs.recordings import Recording, RecordingError, read_recording
+from coord.client.transport.endpoints import VARIABLE
+from coord.terminal.progress import progress_bar
+from coord.terminal.text import os_reason
+
+_PROGRESS_LINE_S: Final = 5.0
+
+
+class Answer(NamedTuple):
+    """Whether the code has passed, and the output in both formats."""
+
+    has_passed: bool
+    text: str
+    json: dict[str, Any]
+
+
+async def replay_file(registry: Registry, path: str) -> Answer:
+    """Replay an exported run. Raises RecordingError."""
+    from coord.client.runs.files import load_recording
+
+    try:
+        recording = load_recording(path)
+    except OSError as error:
+        raise RecordingError(os_reason(error, with_file=False)) from None
+    return await _replay(registry, recording, None)
+
+
+async def replay_task(registry: Registry, task_id: str, endpoints: str) -> Answer:
+    """Replay a run of the cluster. Raises RecordingError or CoordError."""
+    async with _client(endpoints) as client:
+        return await _replay(registry, await read_recording(client, task_id), client)
+
+
+async def _replay(registry: Registry, recording: Recording, client: Client | None) -> Answer:
+    found = await compare(registry, recording, client)
+    shown = text.replay_text(recording, found), text.replay_json(recording, found)
+    return Answer(found.difference is None, *shown)
+
+
+async def check(
+    registry: Registry,
+    module: str,
+    endpoints: str,
+    queues: Sequence[str],
+    *,
+    strict: bool,
+    **options: Any,
+) -> Answer:
+    """Preview a deploy, with the `options` of `Check`. Raises CoordError."""
+    async with _client(endpoints) as client:
+        with _progress() as on_progress:
+            report = await Check(registry, client, queues, **options).run(on_progress)
+    has_passed = report.is_safe and not (strict and report.counts["undecided"])
+    return Answer(
+        has_passed, text.check_text(report, queues, module), text.check_json(report, queues)
+    )
+
+
+def _client(endpoints: str) -> Client:
+    os.environ[VARIABLE] = endpoints  # for the handlers' own clients, as in a worker
+    return Client(endpoints)
+
+
+@contextmanager
+def _progress() -> Iterator[Callable[[int, int], None]]:
+    """Show a bar on a terminal, and otherwise a line every few seconds."""
+    due_s = time.monotonic() + _PROGRESS_LINE_S
+
+    def show(done: int, total: int) -> None:
+        nonlocal due_s
+        move(done, line := f"checked {done} of {total} runs", total)
+        if time.monotonic() >= due_s and not sys.stderr.isatty():
+            due_s = time.monotonic() + _PROGRESS_LINE_S
+            sys.stderr.write(f"{line}\n")
+
+    with progress_bar("checking runs", None) as move:
+        yield show

@@ -1,0 +1,205 @@
+"""Replays one run, and finds the first place where the code departs from it.
+
+This is stricter than a worker, which accepts any change after the run's last commitment."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from agentnode.base.outcome import Done, Failed, Restarted, Unhandled
+from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.handler.registry import Registry
+from agentnode.offline.attempt import Attempt, attempt, damaged
+from agentnode.offline.diffs import diff_of, value_in
+from agentnode.offline.leftovers import not_replayed
+from agentnode.offline.preview import no_handler
+from agentnode.replay.calls import Kind
+from agentnode.replay.changes.dry_run import DryRun, Made
+from agentnode.replay.changes.past import function_of
+from agentnode.replay.slots import address_in
+from coord.client import Client
+from coord.client.runs.inputs import StepInputs
+from coord.client.runs.recordings import Recording, RecordingError, not_kept
+from coord.pointers import TOO_LARGE_TO_SHOW
+
+_DROP_HINT: Final = "drop;"
+
+
+class Difference(NamedTuple):
+    """What differs. `entry` is the number of the journal entry that it concerns, or 0."""
+
+    reason: str
+    entry: int = 0
+    diff: tuple[str, ...] = ()
+
+
+class Replayed(NamedTuple):
+    """The `calls` that were replayed before the `difference`, if there is one. `ending` says where
+    a matching replay has stopped. `passed_over` are entries that no call took, although that need
+    not be a change."""
+
+    calls: list[tuple[str, JournalEntry]]
+    difference: Difference | None
+    ending: str = ""
+    passed_over: tuple[JournalEntry, ...] = ()
+
+
+async def compare(registry: Registry, recording: Recording, client: Client | None) -> Replayed:
+    """Replay a run. Raises RecordingError if that is not possible."""
+    claim = recording.claim
+    handler = registry.find(claim.type, claim.queue)
+    if handler is None:
+        return Replayed([], Difference(no_handler(claim.type)))
+    if recording.state == "dead" and recording.journal:
+        recording = _before_its_end(recording)
+    has_begun = bool(recording.journal) or recording.state in ("completed", "dead")
+    made = await attempt(handler, recording, client, previews=not has_begun)
+    if made.obstacle:
+        raise RecordingError(made.obstacle)
+    if any(_lacks_detail(one, made.run) for one in made.run.made):
+        raise RecordingError("an older release did not keep its messages in the run history")
+    try:
+        return _Comparison(recording, made).result()
+    except RecordingError:
+        raise
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+        raise damaged(error) from error
+
+
+def _lacks_detail(made: Made, run: DryRun) -> bool:
+    entry, is_command = run.entry_of(made.slot), made.visit is not None and made.visit.commits
+    is_step = made.call.kind is Kind.STEP and not (made.call.internal or made.slot.failure)
+    return is_command and is_step and entry is not None and not entry.detail
+
+
+def _before_its_end(recording: Recording) -> Recording:
+    """A failed attempt drops its exceptions, so that a retry runs those steps again. Keep them."""
+    *earlier, last = recording.journal
+    return recording.with_journal(tuple(earlier)) if last.hint.startswith(_DROP_HINT) else recording
+
+
+def name_in(entry: JournalEntry) -> str:
+    """Return the call that an entry records, as messages name it."""
+    kinds = {JournalState.STEP: Kind.STEP, JournalState.EFFECT_DONE: Kind.EFFECT}
+    kind, found = kinds.get(entry.state, Kind.WAIT), address_in(entry.stored_key)
+    is_hashed = found is not None and kind is Kind.STEP and not found[0].named
+    return f"{kind} {function_of(found[0]) if found and is_hashed else entry.key!r}"
+
+
+class _Comparison:
+    def __init__(self, recording: Recording, made: Attempt) -> None:
+        self._recording, self._outcome = recording, made.outcome
+        self._run = run = made.run
+        self._inputs = StepInputs(recording.journal)
+        self._replayed = [
+            (one, entry) for one in run.made if (entry := run.entry_of(one.slot)) is not None
+        ]
+        left = list(not_replayed(run, recording, self._replayed))
+        self._missing = [entry for entry, is_certain in left if is_certain]
+        self._passed_over = tuple(entry for entry, is_certain in left if not is_certain)
+
+    def result(self) -> Replayed:
+        found = self._changed_input() or self._parking() or self._new_call() or self._other_end()
+        calls = sorted(
+            [(str(one.call), entry) for one, entry in self._replayed], key=lambda one: one[1].number
+        )
+        if found is None:
+            return Replayed(calls, None, self._ending(), self._passed_over)
+        return Replayed([one for one in calls if not 0 < found.entry <= one[1].number], found)
+
+    def _diff(self, made: Made, entry: JournalEntry) -> tuple[str, ...]:
+        found = None if made.input is None else self._inputs.of(entry.number)
+        if found is None or found.problem or found.value == made.input:
+            return ()
+        return diff_of(found.value, made.input)
+
+    def _changed_input(self) -> Difference | None:
+        """A call with a key gets its outcome whatever its input is."""
+        for one, entry in self._replayed:
+            is_first = one.slot.address.counts == (1,)
+            if one.call.named and is_first and (diff := self._diff(one, entry)):
+                reason = (
+                    f"{one} has another input than in entry {entry.number}. It has a key, so a"
+                    " worker would reuse the recorded outcome"
+                )
+                return Difference(reason, entry.number, diff)
+        return None
+
+    def _parking(self) -> Difference | None:
+        if not isinstance(self._outcome, Unhandled):
+            return None
+        guard, reason = self._run.guard, self._outcome.reason
+        change = guard and guard.change
+        if not change or change.first is None or not change.calls:
+            return Difference(reason)
+        visit, fact = change.calls[0]
+        made = next(one for one in self._run.made if one.visit is visit)
+        entry = (fact or change.first).entry
+        return Difference(reason, entry.number, self._diff(made, entry))
+
+    def _new_call(self) -> Difference | None:
+        new = self._run.unrecorded
+        for one in new:
+            for entry in self._missing or self._passed_over:
+                if name_in(entry) == str(one.call) and self._was_next(one, entry):
+                    reason = f"{one} has other arguments than in entry {entry.number}"
+                    return Difference(reason, entry.number, self._diff(one, entry))
+        if not new or not self._run.is_suspended:
+            return None
+        first = min(new, key=lambda one: one.call.kind is Kind.WAIT)
+        if self._missing:
+            entry = self._missing[0]
+            reason = f"the code calls {first}, but entry {entry.number} is {name_in(entry)}"
+            return Difference(reason, entry.number)
+        if self._recording.state == "completed":
+            return Difference(f"the code calls {first}, but the run completed without it")
+        if self._recording.state == "suspended" and not self._has_reached_its_wait():
+            return Difference(f"the code calls {first}, but the run is suspended in another wait")
+        return None
+
+    def _was_next(self, made: Made, entry: JournalEntry) -> bool:
+        is_step = made.call.kind is Kind.STEP
+        return is_step and (entry in self._missing or self._recording.state == "completed")
+
+    def _has_reached_its_wait(self) -> bool:
+        left, waits = self._recording.claim.handover, self._run.unrecorded
+        key = left.wait_key if left else ""
+        return any(one.call.kind is Kind.WAIT and key in ("", one.slot.key) for one in waits)
+
+    def _other_end(self) -> Difference | None:
+        outcome, recording = self._outcome, self._recording
+        if (omitted := self._run.omitted) is not None:
+            lack = not_kept(f"the outcome of {name_in(omitted)}")
+            raise RecordingError(f"the code replays up to entry {omitted.number}, but {lack}")
+        if isinstance(outcome, Failed):
+            first, *frames = outcome.error.split("\n")
+            if recording.state == "completed" or first not in recording.error:
+                return Difference(f"the code raises {first}", 0, tuple(frames))
+        if self._missing:
+            entry = self._missing[0]
+            reason = f"the code does not call {name_in(entry)} of entry {entry.number}"
+            return Difference(reason, entry.number)
+        if recording.state == "suspended" and isinstance(outcome, Done | Restarted):
+            return Difference("the code ends without the wait in which the run is suspended")
+        if recording.state != "completed":
+            return None
+        if not isinstance(outcome, Done):
+            return Difference("the code does not return, but the run completed")
+        if recording.result == TOO_LARGE_TO_SHOW:
+            raise RecordingError(f"the code replays every call, but {not_kept('the result')}")
+        diff = diff_of({"result": value_in(recording.result)}, {"result": value_in(outcome.result)})
+        return Difference("the code returns another result", 0, diff) if diff else None
+
+    def _ending(self) -> str:
+        match self._outcome:
+            case None:
+                return "reads the input. The run has recorded no call yet"
+            case Done() if self._recording.state == "completed":
+                return "returns the recorded result"
+            case Done():
+                return "then returns"
+            case Restarted():
+                return "then restarts"
+            case Failed(error):
+                return f"fails as the run did:\n{error}"
+        return f"stops at {', '.join(map(str, self._run.unrecorded[:3]))}, where the journal ends"

@@ -1,0 +1,66 @@
+"""What a deploy would do with one unfinished run."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from agentnode.base.outcome import Failed, Unhandled
+from agentnode.handler.registry import Registry
+from agentnode.offline.attempt import Attempt, attempt
+from agentnode.replay.calls import Kind
+from agentnode.replay.changes.dry_run import DryRun
+from coord.client import Client
+from coord.client.runs.recordings import Recording
+
+Verdict = Literal["continue", "parked", "failed", "unhandled", "undecided", "skipped"]
+
+
+class Preview(NamedTuple):
+    """A verdict, and its cause unless the run continues."""
+
+    verdict: Verdict
+    cause: str = ""
+
+
+async def preview(
+    registry: Registry, recording: Recording, client: Client | None, timeout_s: float | None = None
+) -> Preview:
+    """Return what a worker with this code would do when it next gets the run."""
+    claim = recording.claim
+    handler = registry.find(claim.type, claim.queue)
+    if handler is None:
+        return Preview("unhandled", no_handler(claim.type))
+    return _judged(await attempt(handler, recording, client, previews=True, timeout_s=timeout_s))
+
+
+def no_handler(task_type: str) -> str:
+    """Return the cause for a task that the code cannot run."""
+    return f"no handler has the name or alias {task_type!r}"
+
+
+def _judged(made: Attempt) -> Preview:
+    run, outcome = made.run, made.outcome
+    if made.obstacle:
+        return Preview("undecided", made.obstacle)
+    if isinstance(outcome, Unhandled):
+        return Preview("parked", outcome.reason)
+    if run.may_park or (run.unrecorded and not run.is_suspended):
+        return Preview("undecided", _why_undecided(run))
+    if isinstance(outcome, Failed):
+        return Preview("failed", outcome.error.partition("\n")[0])
+    doubt = next(filter(None, (why() for why in run.doubts)), "")
+    return Preview("undecided" if doubt else "continue", doubt)
+
+
+def _why_undecided(run: DryRun) -> str:
+    for one in run.unrecorded:
+        if one.visit is not None and one.visit.rivals:
+            return (
+                f"{one} has other arguments in unchanged code. It will run again, and the run is"
+                " parked if its outcome differs"
+            )
+    first = min(run.unrecorded, key=lambda one: one.call.kind is Kind.WAIT)
+    text = f"{first} is not recorded, and comes before the run's last commitment"
+    if first.visit is not None and first.visit.has_skipped():
+        text += f". The run is parked if step {first.visit.skipped[-1].function!r} does not follow"
+    return text

@@ -1,0 +1,117 @@
+"""The results of `replay` and `check`, as lines of text and as JSON."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from typing import Any, Final, get_args
+
+from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.offline.check import Group, Report
+from agentnode.offline.compare import Replayed, name_in
+from agentnode.offline.preview import Verdict
+from coord.client.journal_types import summary_of
+from coord.client.runs.recordings import Recording
+from coord.escapes import escape_line
+from coord.terminal.text import counted
+
+_SHOWN_CALLS: Final = 30
+_SHOWN_IDS: Final = 5
+_SHOWN_CHARS: Final = 60
+_WORDS: Final[dict[Verdict, str]] = {
+    "continue": "would continue",
+    "parked": "would be parked",
+    "failed": "would fail",
+    "unhandled": "would have no handler",
+    "undecided": "undecided",
+    "skipped": "skipped",
+}
+
+
+def replay_text(recording: Recording, found: Replayed) -> str:
+    """Return the last calls of a replay, and how it has ended."""
+    return "\n".join(map(escape_line, _replay_lines(recording, found)))
+
+
+def _replay_lines(recording: Recording, found: Replayed) -> Iterator[str]:
+    claim, calls = recording.claim, found.calls
+    yield f"{claim.task_id} ({claim.type or claim.queue}, {recording.state})"
+    if len(calls) > _SHOWN_CALLS:
+        yield f"   ... {counted(len(calls) - _SHOWN_CALLS, 'earlier call')}"
+    for call, entry in calls[-_SHOWN_CALLS:]:
+        yield f"{entry.number:>5}  {call}  {_outcome(entry)}".rstrip()
+    if found.difference is not None:
+        yield from f"Difference: {found.difference.reason}".split("\n")
+        yield from (f"  {line}" for line in found.difference.diff)
+        return
+    yield from f"Match: the code replays {counted(len(calls), 'call')} and {found.ending}".split(
+        "\n"
+    )
+    if found.passed_over:
+        names = [f"{name_in(one)} (entry {one.number})" for one in found.passed_over]
+        yield f"Not called, so either inside a replayed step or removed: {_some(names)}"
+
+
+def _outcome(entry: JournalEntry) -> str:
+    text = entry.outcome[: 4 * _SHOWN_CHARS].decode(errors="replace").removeprefix("\0")
+    if entry.hint.startswith("failed;"):
+        with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
+            text = f"raised {summary_of(json.loads(entry.outcome))}"
+    elif entry.hint.startswith("cancelled;"):
+        text = "cancelled"
+    elif entry.state is JournalState.TIMED_OUT:
+        text = "timed out"
+    return text if len(text) <= _SHOWN_CHARS else f"{text[:_SHOWN_CHARS]}..."
+
+
+def replay_json(recording: Recording, found: Replayed) -> dict[str, Any]:
+    """Return the result of a replay for programs."""
+    return {
+        "task_id": recording.claim.task_id,
+        "type": recording.claim.type,
+        "state": recording.state,
+        "matches": found.difference is None,
+        "calls": [{"entry": entry.number, "call": call} for call, entry in found.calls],
+        "difference": found.difference and found.difference._asdict(),
+        "ending": found.ending,
+        "not_called": [one.number for one in found.passed_over],
+    }
+
+
+def check_text(report: Report, queues: Sequence[str], module: str) -> str:
+    """Return the counts of a check, each with its causes."""
+    lines = [f"Checked {counted(report.counts.total(), 'run')} in {', '.join(queues)}."]
+    groups = _sorted(report)
+    for verdict, words in _WORDS.items():
+        if report.counts[verdict] or verdict in ("continue", "parked"):
+            lines.append(f"{report.counts[verdict]} {words}")
+        for one in (one for one in groups if one.verdict == verdict):
+            lines.append(f"  {len(one.task_ids)} x {one.type}: {' '.join(one.cause.split())}")
+            lines.append(f"      {_some(one.task_ids)}")
+    lines += [f"Warning: {one}" for one in report.warnings]
+    if first := next((one for one in groups if one.verdict not in ("skipped", "unhandled")), None):
+        lines.append(f"To see a difference, run: agentnode replay {module} {first.task_ids[0]}")
+    return "\n".join(map(escape_line, lines))
+
+
+def check_json(report: Report, queues: Sequence[str]) -> dict[str, Any]:
+    """Return the result of a check for programs."""
+    return {
+        "queues": list(queues),
+        "checked": report.counts.total(),
+        **{verdict: report.counts[verdict] for verdict in get_args(Verdict)},
+        "causes": [asdict(one) for one in _sorted(report)],
+        "warnings": report.warnings,
+    }
+
+
+def _sorted(report: Report) -> list[Group]:
+    order = list(_WORDS)
+    return sorted(report.groups.values(), key=lambda o: (order.index(o.verdict), -len(o.task_ids)))
+
+
+def _some(names: Sequence[str]) -> str:
+    more = len(names) - _SHOWN_IDS
+    return ", ".join(names[:_SHOWN_IDS]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,62 @@
+"""`coord task export`: a run as a file that can be replayed without a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.output import raw
+from coord.cli.remote import Remote
+from coord.terminal.text import counted, os_reason
+
+
+async def export(
+    cli: Remote,
+    task_id: Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")],
+    out: Annotated[
+        str, typer.Option("--out", metavar="FILE", help="File to write; - is standard output.")
+    ] = "-",
+) -> None:
+    """Write a task's input, journal and result to a file for 'agentnode replay'.
+
+    The task may be unfinished, finished or in the run history. Only you can read the file."""
+    from coord.client.runs.files import encode_recording  # it imports pydantic
+    from coord.client.runs.recordings import RecordingError, read_recording
+
+    try:
+        async with cli.client() as client:
+            recording = await read_recording(client, task_id)
+        data = encode_recording(recording)
+    except RecordingError as error:
+        raise CommandError(f"cannot export {task_id}: {error}") from None
+    if out == "-":
+        raw(data)
+        return
+    try:
+        await asyncio.to_thread(_write, Path(out), data)
+    except OSError as error:
+        why = os_reason(error, with_file=False)
+        raise CommandError(f"cannot write {out!r}: {why}", USAGE) from error
+    state, entries = recording.state, len(recording.journal)
+    if cli.out.is_json:
+        cli.out.json({"task_id": task_id, "path": out, "state": state, "entries": entries})
+    else:
+        cli.out.line(f"wrote {out} ({state}, {counted(entries, 'entry', 'entries')})")
+
+
+def _write(path: Path, data: bytes) -> None:
+    """Replace a file only by a whole export. A device or pipe is written in place."""
+    if path.exists() and not path.is_file():
+        path.write_bytes(data)
+        return
+    path = path.resolve()
+    with tempfile.TemporaryDirectory(prefix=".export-", dir=path.parent) as folder:
+        draft = Path(folder, "run")
+        draft.touch(0o600)
+        draft.write_bytes(data)
+        draft.replace(path)

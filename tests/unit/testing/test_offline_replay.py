@@ -1,0 +1,343 @@
+"""`check` predicts a deploy, and `replay` finds the first difference. Neither changes anything."""
+
+import asyncio
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from agentnode import Agent, Context, PermanentError, Retry, TaskContext
+from coord.client import Client, CoordError, Credentials, Rule
+from coord.client.runs.recordings import RecordingError
+from coord.core.journal.queries import journal_of
+from coord.testing import LocalCluster
+from tests.support import exported_app
+from tests.support.offline import checked, replayed, verdicts
+
+ran = []
+
+
+def write(prompt: str) -> str:
+    ran.append(prompt)
+    return f"a {prompt} reply"
+
+
+def polish(prompt: str) -> str:
+    return write(prompt)
+
+
+def release(handler, **options):
+    agent = Agent(**options)
+    return agent, agent.task(name="reply", retry=Retry(1))(handler)
+
+
+async def started(cluster, handler, **options):
+    agent, task = release(handler, **options)
+    async with cluster.work(agent):
+        handle = await task.submit("Ada")
+        await cluster.advance(1)
+    ran.clear()
+    return agent, handle
+
+
+async def original(ctx: Context, name: str) -> str:
+    await ctx.step(write, "brief")
+    return await ctx.wait("sent")
+
+
+async def prompt(ctx: Context, name: str) -> str:
+    await ctx.step(write, "friendly")
+    return await ctx.wait("sent")
+
+
+async def patched(ctx: Context, name: str) -> str:
+    await ctx.step(write, "friendly" if await ctx.patched("tone") else "brief")
+    return await ctx.wait("sent")
+
+
+async def renamed(ctx: Context, name: str) -> str:
+    await ctx.step(polish, "brief")
+    return await ctx.wait("sent")
+
+
+async def removed(ctx: Context, name: str) -> str:
+    return await ctx.wait("sent")
+
+
+async def extended(ctx: Context, name: str) -> str:
+    await original(ctx, name)
+    ran.append("outside a step")
+    return await ctx.once(write, "later", key="mail")
+
+
+async def signature(ctx: Context, name: int) -> str:
+    return "unreachable"
+
+
+async def broken(ctx: Context, name: str) -> str:
+    raise KeyError(name)
+
+
+def blocking(ctx: TaskContext, name: str) -> str:
+    ctx.step(write, "brief")
+    return ctx.wait("sent")
+
+
+def blocking_prompt(ctx: TaskContext, name: str) -> str:
+    ctx.step(write, "friendly")
+    return ctx.wait("sent")
+
+
+def blocking_renamed(ctx: TaskContext, name: str) -> str:
+    ctx.step(polish, "brief")
+    return ctx.wait("sent")
+
+
+@pytest.mark.parametrize(
+    ("edit", "verdict", "real", "shown"),
+    [
+        (original, "continue", "completed", "Match: the code replays 1 call and stops at wait"),
+        (patched, "continue", "completed", "Match"),
+        (extended, "continue", "completed", "Match"),
+        (blocking, "continue", "completed", "Match"),
+        (removed, "continue", "completed", "entry 1 is step 'write'"),
+        (prompt, "parked", "parked", "has other arguments than in entry 1"),
+        (blocking_prompt, "parked", "parked", "has other arguments than in entry 1"),
+        (signature, "parked", "parked", "the payload is not valid"),
+        (renamed, "undecided", "parked", "calls step 'polish'"),
+        (blocking_renamed, "undecided", "parked", "calls step 'polish'"),
+        (broken, "failed", "dead", "raises KeyError: 'Ada'"),
+    ],
+)
+async def test_the_verdict_is_what_the_deploy_does(cluster, edit, verdict, real, shown):
+    _, task = await started(cluster, original)
+    new, state = release(edit)[0], cluster._server.state_machine.state
+    revision = state.revision
+    assert await verdicts(cluster.client, new) == {verdict: 1}
+    assert shown in await replayed(cluster.client, new, task.task_id)
+    assert state.revision == revision
+    await task.signal("sent", "yes")
+    assert await verdicts(cluster.client, new) == {verdict: 1}
+    assert not ran
+    cluster.work(new)
+    await cluster.advance(5)
+    found = await cluster.client.tasks.get(task.task_id)
+    assert ("parked" if found.parked else str(found.state)) == real
+
+
+async def test_an_operators_decision_and_the_rerun_policy_count(cluster):
+    _, task = await started(cluster, original)
+    new, rerunning = release(prompt)[0], release(prompt, on_change="rerun")[0]
+    assert await verdicts(cluster.client, rerunning) == {"continue": 1}
+    assert "other arguments" in await replayed(cluster.client, rerunning, task.task_id)
+    async with cluster.work(new):
+        await task.signal("sent", "yes")
+        await cluster.advance(1)
+    assert await verdicts(cluster.client, new) == {"parked": 1}
+    await cluster.client.tasks.resolve(task.task_id, keep=True)
+    assert await verdicts(cluster.client, new) == {"continue": 1}
+
+
+async def test_queued_payloads_are_read_without_calling_the_handler_and_grouped(cluster):
+    agent, task = release(broken)
+    ids = [(await task.submit(name)).task_id for name in ("Ada", "Bo", "Cy")]
+    await cluster.client.tasks.submit("default", type="gone")
+    assert await verdicts(cluster.client, agent) == {"continue": 3, "unhandled": 1}
+    report = await checked(cluster.client, release(signature)[0], types=["reply"])
+    assert [(one.verdict, one.task_ids) for one in report.groups.values()] == [("parked", ids)]
+
+
+async def test_runs_of_another_version_count_only_if_they_are_moved(cluster):
+    await started(cluster, original, version="1")
+    new = release(prompt, version="2")[0]
+    assert await verdicts(cluster.client, new) == {"skipped": 1}
+    assert await verdicts(cluster.client, new, moved=["1"]) == {"parked": 1}
+
+
+async def test_a_reader_replays_a_run_at_every_stage():
+    agent = exported_app.agent
+    async with LocalCluster(roles=["admin"]) as cluster:
+        await cluster.client.auth.put_user("ci", ["reader"])
+        token = await cluster.client.auth.create_token("ci")
+        cluster.work(agent)
+        task = await exported_app.order.submit("tea")
+        async with Client(cluster.client.endpoints, credentials=Credentials(token.text)) as reader:
+            await cluster.advance(minutes=3)
+            assert journal_of(cluster._server.state_machine.state).storage.sealed.size
+            assert await verdicts(reader, agent) == {"continue": 1}
+            assert "Match" in await replayed(reader, agent, task.task_id)
+            await task.decide("reply")
+            await task.result()
+            exported_app.ran.clear()
+            shown = await replayed(reader, agent, task.task_id)
+            assert shown.endswith("returns the recorded result")
+            await cluster.advance(hours=2)
+            assert not await reader.tasks.list()
+            assert await replayed(reader, agent, task.task_id) == shown
+            assert not exported_app.ran
+
+
+@pytest.mark.parametrize(
+    ("prompts", "shown"),
+    [("ab", "Match"), ("ax", "other arguments"), ("a", "does not call"), ("abc", "without it")],
+)
+async def test_a_finished_run_without_commitments_is_compared_strictly(cluster, prompts, shown):
+    def drafting(prompts):
+        async def handler(ctx: Context, name: str) -> None:
+            for one in prompts:
+                await ctx.step(write, one)
+
+        return handler
+
+    _, task = await started(cluster, drafting("ab"))
+    assert shown in await replayed(cluster.client, release(drafting(prompts))[0], task.task_id)
+
+
+async def test_a_dead_run_raises_its_exception_again(cluster):
+    async def handler(ctx: Context, name: str) -> None:
+        await ctx.step(exported_app.reserve, name)
+
+    agent, task = await started(cluster, handler)
+    shown = await replayed(cluster.client, agent, task.task_id)
+    assert "fails as the run did:\nOutOfStockError: Ada" in shown
+
+
+async def test_a_running_task_and_a_thread_pool_replay(cluster):
+    def pooled(ctx: TaskContext, name: str) -> None:
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(lambda one: ctx.step(write, one), "ab"))
+        ctx.wait("sent")
+
+    agent, waiting = await started(cluster, pooled)
+
+    @agent.task(durable_output=True)
+    async def slow(ctx: Context) -> None:
+        ctx.emit("thinking")
+        await asyncio.gather(ctx.step(asyncio.sleep, 60), ctx.step(write, "c"))
+
+    cluster.work(agent)
+    running = await slow.submit()
+    await cluster.advance(1)
+    assert await verdicts(cluster.client, agent) == {"continue": 2}
+    for task in waiting, running:
+        assert "Match" in await replayed(cluster.client, agent, task.task_id)
+    await running.result()
+
+
+@pytest.mark.parametrize("how", ["context", "own client", "submit", "hang"])
+async def test_a_write_or_a_hang_outside_a_step_leaves_the_run_undecided(cluster, how):
+    async def handler(ctx: Context, name: str) -> str:
+        with contextlib.suppress(CoordError):
+            if how == "hang":
+                await asyncio.Event().wait()
+            elif how == "submit":
+                await task.submit("Bo")
+            else:
+                await (ctx.client if how == "context" else cluster.client).kv.put("key", b"1")
+        return await original(ctx, name)
+
+    await started(cluster, original)
+    agent, task = release(handler)
+    assert await verdicts(cluster.client, agent) == {"undecided": 1}
+    assert await cluster.client.kv.get("key") is None
+    assert len(await cluster.client.tasks.list()) == 1
+
+
+def cart(state_type, question="price"):
+    agent = Agent()
+
+    @agent.mailbox("cart", retry=Retry(1))
+    async def turn(ctx: Context, last: state_type | None = None) -> None:
+        item = await ctx.receive(returns=str)
+        if item == "bad":
+            raise PermanentError(item)
+        if item == "dear":
+            await ctx.approve("buy", question)
+        ctx.restart(item)
+
+    return agent
+
+
+async def test_the_turns_and_states_of_mailbox_agents(cluster):
+    async with cluster.work(cart(str)):
+        for name, second in ("idle", "jam"), ("busy", "dear"), ("dead", "bad"):
+            for item in "tea", second:
+                await cluster.client.mailboxes.send(f"cart/{name}", item)
+        await cluster.advance(5)
+    assert await verdicts(cluster.client, cart(str)) == {"continue": 3}
+    assert await verdicts(cluster.client, cart(str, "cost")) == {"continue": 2, "parked": 1}
+    assert await verdicts(cluster.client, cart(int)) == {"parked": 3}
+    for task in await cluster.client.tasks.list():
+        assert "Match" in await replayed(cluster.client, cart(str), task.task_id)
+    cluster.work(cart(int))
+    await cluster.client.mailboxes.send("cart/dead", "tea")
+    await cluster.advance(5)
+    assert (await cluster.client.tasks.list())[-1].parked
+
+
+def report(size):
+    agent = Agent()
+
+    @agent.task()
+    async def fetch(topic: str) -> str:
+        return topic * size
+
+    @agent.task()
+    async def review(ctx: Context, left: str, right: str) -> str:
+        text = await ctx.step(write, left + right[:1])
+        await ctx.sleep(60_000)
+        return text
+
+    @agent.workflow()
+    def flow(topic: str):
+        return review.node(fetch.node(topic), fetch.node("b"))
+
+    return agent, flow, review
+
+
+@pytest.mark.parametrize("size", [1, pytest.param(1_100_000, marks=pytest.mark.slow)])
+async def test_workflow_nodes_and_large_values(cluster, size):
+    (agent, flow, review), client = report(size), cluster.client
+    cluster.work(agent)
+    await flow.start("a")
+    await review.submit("a" * size, "b")
+    await cluster.advance(5)
+    assert await verdicts(client, agent) == {"continue": 2}
+    await cluster.advance(60)
+    ids = [one.task_id for one in await client.tasks.list(omit_large=True)]
+    for task_id in ids:
+        assert "returns the recorded result" in await replayed(client, agent, task_id)
+    await cluster.advance(days=2)
+    assert (len(ids), await client.tasks.list()) == (4, [])
+    for task_id in ids:
+        with pytest.raises(RecordingError, match="large") if size > 1 else contextlib.nullcontext():
+            assert "returns the recorded result" in await replayed(client, agent, task_id)
+
+
+async def test_the_input_of_a_node_needs_the_right_to_read_its_workflow():
+    agent, flow, _ = report(1)
+    async with LocalCluster(roles=["worker"]) as cluster:
+        auth = cluster.client.auth
+        await auth.put_role("queues", Rule.parse("read queue:default"))
+        await auth.put_user("ci", ["queues"])
+        credentials = Credentials((await auth.create_token("ci")).text)
+        await flow.start("a")
+        async with Client(cluster.client.endpoints, credentials=credentials) as reader:
+            (group,) = (await checked(reader, agent)).groups.values()
+    assert group.verdict == "undecided"
+    assert "workflow that you may not read" in group.cause
+
+
+async def test_the_input_of_a_keyed_step_is_compared_as_it_was_at_the_call(cluster):
+    def chatting(tone):
+        async def handler(ctx: Context, name: str) -> None:
+            messages = [tone]
+            messages.append(await ctx.step(write, messages, key="draft"))
+
+        return handler
+
+    agent, task = await started(cluster, chatting("brief"), record_inputs=True)
+    assert "Match" in await replayed(cluster.client, agent, task.task_id)
+    new = release(chatting("kind"), record_inputs=True)[0]
+    shown = await replayed(cluster.client, new, task.task_id)
+    assert "-prompt[0]: 'brief'\n  +prompt[0]: 'kind'" in shown
