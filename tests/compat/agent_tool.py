@@ -6,7 +6,9 @@ payload of a task names a file, to which its effect and its step add a line when
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
+import time
 from typing import Any
 
 from agentnode import PermanentError, Registry, RegistryRunner, WorkerConfig
@@ -34,6 +36,14 @@ def order(payload: dict[str, Any], ctx: Any) -> list[str]:
     if payload.get("wait") and hasattr(ctx, "wait"):
         return [*done, ctx.wait("approval")]
     raise PermanentError("a later step fails")
+
+
+@registry.task("hold")
+def hold(path: str) -> None:
+    """Keep a slot until the file is removed."""
+    note(path, "started")
+    while os.path.exists(path):
+        time.sleep(0.2)
 
 
 if __name__ == "__main__":

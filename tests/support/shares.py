@@ -64,6 +64,7 @@ ON_REQUEST = (
     "tests/adapters/*/test_durability.py::*",
     "tests/adapters/support_desk/test_desk.py::*",
     "tests/adapters/support_desk/test_load_test.py::*",
+    "tests/compat/test_crowded_releases.py::*",
     "tests/compat/test_etcd_differences.py::*",
     "tests/compat/test_release_scenarios.py::*",
     "tests/compat/test_replay.py::*",
