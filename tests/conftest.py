@@ -41,6 +41,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addoption(
         "--long", action="store_true", help="also run the full-length tests, marked `long`"
     )
+    parser.addoption("--counts", help="write the number of tests with each outcome to this file")
     parser.addoption(
         "--rewrite",
         action="store_true",
@@ -119,6 +120,14 @@ def pytest_collection() -> Generator[None, object, object]:
     """Keep the garbage collector away from modules and test items, which live until the end."""
     with building():
         return (yield)
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    if path := config.getoption("--counts"):
+        with open(path, "w", encoding="utf-8") as file:
+            for outcome in ("error", "failed", "passed", "skipped"):
+                if reports := terminalreporter.stats.get(outcome):
+                    print(outcome, len(reports), file=file)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

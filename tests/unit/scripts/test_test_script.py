@@ -17,6 +17,8 @@ from tests.support.waiting import eventually
 ROOT = Path(__file__).resolve().parents[3]
 PYTEST = """#!/bin/sh
 echo "pytest $*"
+for last; do :; done
+case $last in --counts=*) printf 'skipped 1\\npassed 10\\n' > "${last#*=}" ;; esac
 case "$*" in *" $FAILING "*) exit 1 ;; esac
 """
 ENDLESS = f"""#!{sys.executable} -S
@@ -80,6 +82,10 @@ def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str
     done = run(clone, failing=path)
     assert done.returncode == 1
     assert done.stdout.splitlines()[-1].endswith(f"in: {group}")
+
+
+def test_the_last_line_adds_up_all_groups(clone):
+    assert run(clone).stdout.splitlines()[-1].startswith("test: 40 passed, 4 skipped in ")
 
 
 async def test_sigterm_interrupts_every_group(clone: Path) -> None:
