@@ -115,6 +115,16 @@ def test_the_first_program_of_the_readme_resumes_after_a_kill(tmp_path: Path) ->
 
 
 @pytest.mark.long
+def test_the_readme_starts_a_cluster_and_a_chaos_test(port, tmp_path):
+    script = commands(Page("../README.md"), port).replace("--duration 30", "--duration 5")
+    # The default endpoints are those of the default base port.
+    up, _, rest = script.partition("\n")
+    printed = paste(f'{up}\nexport COORD_ENDPOINTS="$(coord local endpoints)"\n{rest}', tmp_path)
+    assert "small" in printed
+    assert printed.count("follower") >= 2
+
+
+@pytest.mark.long
 def test_the_tutorial_works_when_pasted(port: int, tmp_path: Path) -> None:
     page = Page("guides/tutorial.md")
     save_files(page, tmp_path)

@@ -76,6 +76,7 @@ ON_REQUEST = (
     "tests/e2e/test_erase_files.py::test_a_thousand_runs_*",
     "tests/e2e/test_examples.py::test_customers_lose_nothing_*",
     "tests/e2e/test_kill_rounds.py::*",
+    "tests/e2e/test_tour.py::test_the_readme_starts_a_cluster_*",
     "tests/integration/test_agentnode_keeper.py::test_24_handlers_*",
     "tests/integration/test_lock_waiters.py::*",
     "tests/integration/test_lost_worker.py::test_only_poison_*",
