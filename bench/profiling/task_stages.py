@@ -3,7 +3,7 @@ leader and a follower in one process. The run history is not included.
 
     .venv/bin/python -m bench.profiling.task_stages [BATCH]
 
-docs/reference/cpu-profile.md ("CPU time of a task") has the minimum of several rounds.
+Compare the minimum of several rounds.
 """
 
 from __future__ import annotations
