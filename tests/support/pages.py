@@ -36,11 +36,17 @@ _MODULE_NUMBERS = itertools.count()
 
 
 class Page:
-    """A Markdown file, named relative to docs/."""
+    """A Markdown file, named relative to docs/.
 
-    def __init__(self, name: str) -> None:
+    With `headings`, it is only those second-level sections. "" is the part before the first."""
+
+    def __init__(self, name: str, *headings: str) -> None:
         self.path = DOCS / name
         self.text = self.path.read_text("utf-8")
+        if headings:
+            parts = ["", *re.split(r"^## (.+)\n", self.text, flags=re.MULTILINE)]
+            sections = dict(zip(parts[::2], parts[1::2], strict=True))
+            self.text = "".join(sections[heading] for heading in headings)
 
     def blocks(self, language: str = r"\w+") -> list[str]:
         """Return the fenced blocks of a language, in order."""
