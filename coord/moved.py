@@ -10,6 +10,7 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
+# A package takes its submodules along. Each key is a former name within a package of today.
 _MODULES = {
     "agentnode.context": "agentnode.handler.context",
     "agentnode.durations": "agentnode.base.durations",
@@ -20,6 +21,8 @@ _MODULES = {
     "agentnode.subprocess_runner": "agentnode.runners.command",
     "agentnode.values": "agentnode.base.values",
     "agentnode.waits": "agentnode.replay.events",
+    "coord.backup.stopped": "coord.recovery.offline_backup",
+    "coord.backup.verify": "coord.recovery.verify",
     "coord.client.errors": "coord.client.transport.errors",
     "coord.client.held": "coord.client.tasks.held",
     "coord.client.queues": "coord.client.tasks.queues",
@@ -30,7 +33,6 @@ _MODULES = {
     "coord.core.limits": "coord.core.base.limits",
     "coord.rpc.gen": "coord.pb",
 }
-_GENERATED = "coord.rpc.gen."
 
 # Modules that still exist, and where their former names are now.
 _NAMES: dict[str, dict[str, tuple[str, ...]]] = {
@@ -49,11 +51,22 @@ _NAMES: dict[str, dict[str, tuple[str, ...]]] = {
 }
 
 
+def current_path(module: str) -> str:
+    """Return today's name of a module, without importing it."""
+    if not module.startswith(("coord.", "agentnode.")):
+        return module
+    path, *parts = module.split(".")
+    for part in parts:
+        path = f"{path}.{part}"
+        path = _MODULES.get(path, path)
+    return path
+
+
 class MovedModules:
     """An import hook that makes the old name of a module an alias of the new one."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        if name in _MODULES or name.startswith(_GENERATED):
+        if current_path(name) != name:
             return ModuleSpec(name, self)  # type: ignore[arg-type]  # it is its own loader
         return None
 
@@ -62,8 +75,7 @@ class MovedModules:
 
     def exec_module(self, module: ModuleType) -> None:
         name = module.__name__
-        new_name = _MODULES.get(name) or name.replace(_GENERATED, "coord.pb.")
-        sys.modules[name] = import_module(new_name)  # an import returns what it finds here
+        sys.modules[name] = import_module(current_path(name))  # the import returns this entry
 
 
 def former_names(module: str) -> Callable[[str], object]:

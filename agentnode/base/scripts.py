@@ -2,7 +2,7 @@
 
 The same file is `__main__` under `python`, `__mp_main__` in a spawned process, and `app` or
 `package.app` in a worker. Records keep the name under which they were written, so that older
-workers can still read them."""
+workers can still read them. Some of coord's own modules have also moved between releases."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 from types import FunctionType
 from typing import Any, Final
+
+from coord.moved import current_path
 
 _MAIN: Final = ("__main__", "__mp_main__")
 
@@ -26,7 +28,7 @@ def current_module(recorded: str, qualified_name: str) -> str:
     """Return the name under which this process has loaded a class's module, or `recorded` if that
     is unknown or ambiguous. Nothing is imported."""
     outermost = qualified_name.partition(".")[0]
-    if exact := _definer(recorded, outermost):
+    if exact := _definer(current_path(recorded), outermost):
         return exact
     same = [one for one in tuple(_applications) if recorded in _MAIN or _has_file(one, recorded)]
     found = {_definer(one, outermost) for one in same} - {""}

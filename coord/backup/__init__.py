@@ -1,1 +1,1 @@
-"""Backups: the file format, encryption, destinations and verification."""
+"""Backups: the file format, encryption and destinations."""

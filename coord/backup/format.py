@@ -144,7 +144,7 @@ class BackupReader:
         self.missing_values = 0
         """The number of values read so far that the cluster had lost."""
         self.history_runs: int | None = None
-        """The number of runs in the history, once `coord.backup.verify` has found one."""
+        """The number of runs in the history, once `coord.recovery.verify` has found one."""
         self._records = self._read_records()
         self._next: tuple[int, bytes] | None = None
         self._counts = {_CHUNK: 0, _VALUE: 0, _HISTORY: 0, _SUMMARY: 0}

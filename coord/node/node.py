@@ -20,7 +20,7 @@ from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
 from coord.node.disk_health import DiskReports
-from coord.node.metrics import make_exporter
+from coord.node.exporting import make_exporter
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
 from coord.node.wiping import attach_wiper

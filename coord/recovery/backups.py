@@ -10,11 +10,11 @@ from coord.backup.errors import BackupError
 from coord.backup.format import BackupReader
 from coord.backup.locations import Location, open_backup
 from coord.backup.manifest import BackupInfo, Manifest
-from coord.backup.verify import check_level, checked_history, checked_values
 from coord.core.base.values import Ref
 from coord.core.restore import RESTORE_LEVEL
 from coord.recovery.restore import restore
 from coord.recovery.seed import Target
+from coord.recovery.verify import check_level, checked_history, checked_values
 from coord.wal import FileSystem, OsFileSystem
 
 

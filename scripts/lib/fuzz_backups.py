@@ -22,10 +22,10 @@ from coord.backup.encryption import BackupKey
 from coord.backup.errors import BackupError
 from coord.backup.format import BackupReader
 from coord.backup.manifest import QUORUM, Manifest, Summary, to_json
-from coord.backup.verify import verify
 from coord.cli.cluster.restore import warnings_for
 from coord.codec.snapshot import decode_snapshot
 from coord.core.machine import Machine
+from coord.recovery.verify import verify
 
 _GOLDEN: Final = Path(__file__).resolve().parents[2] / "tests" / "golden"
 _KEY: Final = BackupKey(bytes(range(32)))

@@ -12,10 +12,10 @@ import pytest
 
 from coord.backup.encryption import BackupKey
 from coord.backup.locations import open_backup
-from coord.backup.verify import checked_history, load_state
 from coord.history.search import list_runs
 from coord.history.store import Store
 from coord.history.terms import Filter
+from coord.recovery.verify import checked_history, load_state
 from tests.support.backups import MANIFEST, backup_of_tasks, verified
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish

@@ -13,7 +13,6 @@ import pytest
 
 from coord.backup.errors import BackupError
 from coord.backup.listing import list_backups
-from coord.backup.stopped import back_up_directory
 from coord.client import (
     BackupFailedError,
     Client,
@@ -29,6 +28,7 @@ from coord.core.tasks.spec import TaskSpec
 from coord.node.node import Hardware
 from coord.pb import backup_pb2 as pb
 from coord.recovery.backups import restore_file
+from coord.recovery.offline_backup import back_up_directory
 from coord.recovery.seed import Target
 from coord.rpc.streams.backup import PATH
 from coord.runtime.state_copy import Pace

@@ -17,7 +17,7 @@ from scripts.lib.fuzz_targets import TARGETS
 @pytest.mark.parametrize(
     ("name", "place", "bug", "symptom"),
     [
-        ("backups", "backup.verify.ValueDamagedError", KeyError, "value .* is damaged"),
+        ("backups", "recovery.verify.ValueDamagedError", KeyError, "value .* is damaged"),
         ("runs", "client.runs.files._content", lambda one: one["run"], "run|subscript|indices"),
         ("json", "web.api.json_reader._integer", lambda value, *_: int(value), "invalid literal"),
         ("forms", "web.dashboard.forms.unquote_to_bytes", lambda part: part, "^$"),

@@ -16,7 +16,6 @@ from coord.backup.format import BackupReader, BackupWriter
 from coord.backup.locations import open_backup
 from coord.backup.manifest import QUORUM, BackupInfo, Manifest, Summary
 from coord.backup.saving import save
-from coord.backup.verify import verify
 from coord.codec.commands import decode
 from coord.codec.kinds import CommandKind
 from coord.core.base.limits import LIMITS
@@ -24,6 +23,7 @@ from coord.core.batch import Batch, Request
 from coord.node.config import ServerConfig
 from coord.node.node import Hardware, Node
 from coord.pb import backup_pb2, etcd_rpc_pb2, task_pb2
+from coord.recovery.verify import verify
 from coord.runtime.state_copy import StateCopy
 from tests.support.core_machine import new_machine
 from tests.support.ports import free_ports

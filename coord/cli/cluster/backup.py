@@ -82,7 +82,7 @@ async def create(
     its state may be."""
     with _cleanup_on_sigterm():
         if data_dir is not None:
-            from coord.backup.stopped import back_up_directory
+            from coord.recovery.offline_backup import back_up_directory
 
             info = await back_up_directory(
                 data_dir,
@@ -153,7 +153,7 @@ def verify(
     """Load a backup, and check its checksums, its values, its run history and its state digest.
 
     Needs no cluster, but as much memory as a node."""
-    from coord.backup import verify as verification
+    from coord.recovery import verify as verification
 
     out = output_of(ctx, output)
     with open_backup(file, key_in(key_file)) as reader:

@@ -9,14 +9,14 @@ import pytest
 
 from coord.backup.errors import DamagedBackupError
 from coord.backup.locations import open_backup
-from coord.backup.verify import verify
 from coord.client import BackupFailedError, Client
 from coord.history import archive
+from coord.recovery.verify import verify
 from coord.rpc.services import backups
 from tests.support.history import finish
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
-from tests.unit.backup.test_schedule import Scheduled
+from tests.unit.node.test_backup_schedule import Scheduled
 
 
 def runs_in(path: Path | str, alter=list) -> int | None:

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from coord.backup.errors import BackupError
-from coord.backup.stopped import back_up_directory
 from coord.cli.cluster.recover import node_in
 from coord.recovery.backups import restore_file
+from coord.recovery.offline_backup import back_up_directory
 from coord.recovery.recover import Recovered, recover
 from coord.recovery.stopped import open_stopped
 from tests.support.disk_nodes import DiskNodes, files_in

@@ -18,7 +18,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "secured-metrics-reveal-names",
-        "coord/node/metrics.py",
+        "coord/node/exporting.py",
         "if config.tls_dir is None else ()",
         "if True else ()",
         _TESTS,

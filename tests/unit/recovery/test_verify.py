@@ -11,9 +11,9 @@ import pytest
 
 from coord.backup.errors import DamagedBackupError, NewerBackupError
 from coord.backup.locations import open_backup
-from coord.backup.verify import verify
 from coord.codec.snapshot import SnapshotEncoder
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.recovery.verify import verify
 from tests.support.backups import backup_bytes, backup_of_tasks, reader_of
 from tests.support.row_source import ListSource
 
