@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-CALLS_LEVEL: Final = 9
-"""From this feature level on, reports of charges carry model calls."""
-
 CALLS_AT_ONCE: Final = 100  # the cluster's bound for one report
 _MAX_PENDING: Final = 100_000
 
@@ -19,10 +16,11 @@ class PendingCalls:
     """Every report starts with the oldest pending call, so the cluster can recognize repeats by the
     highest number that it has seen. The caller holds a lock."""
 
-    __slots__ = ("_counts", "calls")
+    __slots__ = ("_counts", "calls", "has_unsent")
 
     def __init__(self) -> None:
         self.calls: list[Call] = []
+        self.has_unsent = False  # a call has not been in any report
         self._counts = [0, 0]  # by `replayed`
 
     def add(self, call: Call) -> bool:
@@ -31,10 +29,12 @@ class PendingCalls:
             return False
         self._counts[call["replayed"]] += 1
         self.calls.append({**call, "number": self._counts[call["replayed"]]})
+        self.has_unsent = True
         return True
 
     def next_report(self) -> tuple[Call, ...]:
         """Return the calls for one report."""
+        self.has_unsent = len(self.calls) > CALLS_AT_ONCE
         return tuple(self.calls[:CALLS_AT_ONCE])
 
     def acknowledge(self, reported: Sequence[Call]) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Final
 
-from agentnode.base.model_calls import CALLS_LEVEL, Call, PendingCalls
+from agentnode.base.model_calls import Call, PendingCalls
 from agentnode.base.ports import Charges, ClaimedTask
 
 BUDGET: Final = "/budget"
@@ -54,6 +54,11 @@ class Spending:
         """True while the totals have changed since the last report, or model calls are pending."""
         return self.version > self.reported or bool(self._pending and self._pending.calls)
 
+    @property
+    def has_unsent_calls(self) -> bool:
+        """True if a model call is not on its way to the cluster yet."""
+        return self._pending is not None and self._pending.has_unsent
+
     def add(self, limit: str, amount: int, *, in_step: bool) -> bool:
         """Add a charge. Return False if the cluster could not take one of this name."""
         totals = self._new if in_step or self._continues_from_checkpoint else self._replayed
@@ -68,7 +73,7 @@ class Spending:
 
     def add_call(self, call: Call, *, in_step: bool) -> bool:
         """Add a model call. Return False if too many are waiting to be reported."""
-        if self.closed or self._claim.feature_level < CALLS_LEVEL:
+        if self.closed or not self.is_reportable:
             return True
         replayed = not (in_step or self._continues_from_checkpoint)
         with self._lock:

@@ -4,13 +4,13 @@ Every journal write carries the running totals, so a recorded step is always pai
 report goes out a second after a charge, and before the task is suspended, released, failed or
 completed. It also goes out if the lease is lost. The cluster charges only the increase of the
 totals, so it does not matter how often they arrive. Model calls travel in the same reports, until
-one is acknowledged."""
+one is acknowledged. They do not wait for the second to pass, because a crash would lose them."""
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -31,6 +31,7 @@ from agentnode.base.services import ContextServices
 from coord import clock
 
 _DELAY_S: Final = 1.0
+_CALL_DELAY_S: Final = 0.01  # most steps end by then, and their journal write carries the call
 _AGAIN_S: Final = 0.2
 _LATE_S: Final = 30.0  # a report is retried for so long after the lease has ended
 
@@ -41,7 +42,7 @@ class Reporter:
     def __init__(self, api: ChargesApi, held: Mapping[tuple[str, int], HeldTask]) -> None:
         self._api = api
         self._held = held
-        self._delayed: dict[tuple[str, int], asyncio.Task[None]] = {}
+        self._delayed: dict[tuple[tuple[str, int], float], asyncio.Task[None]] = {}
         self._context = contextvars.copy_context()  # reports are no branches of a handler
         self._log = get_logger("agentnode.task")
 
@@ -58,9 +59,10 @@ class Reporter:
 
     def report_soon(self, held: HeldTask) -> None:
         """Report after a delay, together with whatever is charged until then."""
-        if _is_due(held) and held.key not in self._delayed:
-            loop, context = asyncio.get_running_loop(), self._context.copy()
-            self._delayed[held.key] = loop.create_task(self._report_later(held), context=context)
+        for is_due, delay_s in (_is_due, _DELAY_S), (_is_urgent, _CALL_DELAY_S):
+            if is_due(held) and (key := (held.key, delay_s)) not in self._delayed:
+                later = self._report_later(held, is_due, delay_s)
+                self._delayed[key] = asyncio.create_task(later, context=self._context.copy())
 
     async def report(self, held: HeldTask) -> None:
         """Return when the cluster has the charges so far, or when that has failed for good."""
@@ -96,13 +98,20 @@ class Reporter:
         for task in tuple(self._delayed.values()):
             task.cancel()
 
-    async def _report_later(self, held: HeldTask) -> None:
+    async def _report_later(
+        self, held: HeldTask, is_due: Callable[[HeldTask], bool], delay_s: float
+    ) -> None:
         try:
-            while _is_due(held):
-                await asyncio.sleep(_DELAY_S)
-                await self.report(held)
+            while is_due(held):
+                await asyncio.sleep(delay_s)
+                if is_due(held):
+                    await self.report(held)
         finally:
-            del self._delayed[held.key]
+            del self._delayed[held.key, delay_s]
+
+
+def _is_urgent(held: HeldTask) -> bool:
+    return held.spending.has_unsent_calls and _is_due(held)
 
 
 def _is_due(held: HeldTask) -> bool:

@@ -417,7 +417,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.History.SetQueue": "Stops or resumes recording the tasks of one queue.",
     "coord.v1.History.Status": "Returns the settings, and the size and gaps of the serving node's history.",
     "coord.v1.HistoryGap": "A period from which runs may be missing in the serving node's history.",
-    "coord.v1.HistoryGap.reason": "snapshot, disabled, evicted, overload, damaged, write_failed or erasure. GetCost also has expired.",
+    "coord.v1.HistoryGap.reason": "snapshot, disabled, evicted, overload, damaged, write_failed or erasure. GetCost also has expired and upgrade.",
     "coord.v1.HistoryStatusResponse.budget_bytes": "For each node.",
     "coord.v1.HistoryStatusResponse.database_bytes": "The other fields describe the serving node. Its databases, and the values that only its history holds, count against the budget.",
     "coord.v1.HistoryStatusResponse.excluded_queues": "The first 1,000 queues of the namespace that have opted out and that the caller may read.",

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+
 import pytest
 
 from coord.integrations.model_calls import prices
@@ -46,6 +49,11 @@ def micro_usd(model: str, usage: object, provider: str = "", **fields: str) -> f
             "input_token_details": {"cache_read": 800},
             "output_token_details": {"reasoning": 60},
         },
+        {
+            **PLAIN,
+            "input_token_details": {"flex_cache_read": 800},
+            "output_token_details": {"flex_reasoning": 60},
+        },
         {**PLAIN, "cache_read_tokens": 800, "output_reasoning_tokens": 60},
     ],
 )
@@ -83,6 +91,26 @@ def test_own_prices_precede_reported_ones_and_list_prices() -> None:
     set_price("gpt-5*", input=1, output=2, cache_read=0.1)
     set_price("gpt-*", input=0, output=0)
     assert (micro_usd("gpt-5", billed), micro_usd("gpt-4o", billed)) == (570, 0)
+
+
+OBSERVED = """
+import sys
+
+events = []
+sys.addaudithook(lambda event, _: events.append(event))
+from coord.integrations.model_calls.recording import describe
+
+assert not {"socket.connect", "socket.getaddrinfo"} & set(events)
+events.clear()
+assert describe({"input_tokens": 9}, "claude-sonnet-4-5", "")["nano_usd"]
+assert describe({"input_tokens": 9}, "unknown", "")["nano_usd"] is None
+assert not [one for one in events if one.startswith(("import", "open", "socket"))], events
+"""
+
+
+@pytest.mark.slow
+def test_the_first_price_needs_no_import_file_or_network() -> None:
+    subprocess.run([sys.executable, "-c", OBSERVED], check=True)
 
 
 @pytest.mark.parametrize("rate", [-1, "3", True, float("nan"), float("inf")])

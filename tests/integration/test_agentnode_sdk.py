@@ -119,6 +119,11 @@ def leave_a_thread(ctx: TaskContext) -> int:
 def spend(ctx: TaskContext, limit: str) -> None:
     with ctx.limit(limit, cost=50):
         ctx.step(lambda: ctx.charge(limit, 100))
+    from coord.integrations.usage import charge_usage
+
+    usage = {"input_tokens": 1_000}
+    ctx.step(lambda: [charge_usage(ctx, None, usage, model="gpt-4o") for _ in range(150)])
+    charge_usage(ctx, None, usage)
     ctx.charge(limit, 10)
     ctx.sleep(1)
     ctx.charge(limit, 1)
@@ -197,6 +202,8 @@ async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
             await (await app.spend.submit("usd")).result()
         assert await client.kv.get("usd") is not None
         assert (await client.limits.get("usd")).spent == 111
+        total = (await client.history.cost()).total
+        assert (total.calls, total.unpriced_calls, total.usd) == (151, 1, 0.375)
 
 
 @pytest.mark.slow

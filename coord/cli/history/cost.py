@@ -116,7 +116,7 @@ async def cost(
         cli.out.table([by.removeprefix("label:"), *_COLUMNS], rows, "no matching model calls")
     if len(groups) < len(report.groups):
         note(f"showing {len(groups):,} of {len(report.groups):,} groups; use --limit to see more")
-    note_gaps(report.gaps)
+    note_gaps(report.gaps, "calls")
     for text in caveats(report):
         note(text)
     show_age(allowed)

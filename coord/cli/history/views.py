@@ -65,6 +65,7 @@ _GAPS: Final = {
     "snapshot": "the node caught up from a snapshot or a backup",
     "evicted": "they were evicted to free disk space",
     "expired": "they are older than the history's retention period",
+    "upgrade": "the cluster had not yet been upgraded to record them",
     "overload": "they finished faster than the node could record them",
     "damaged": "a file of the history was damaged or deleted",
     "disabled": "the history was disabled",
@@ -78,11 +79,11 @@ def run_row(run: Run) -> tuple[object, ...]:
     return (run.id, run.queue or "(workflow)", run.type, run.state, *times, gist(run.error))
 
 
-def note_gaps(gaps: Iterable[HistoryGap]) -> None:
+def note_gaps(gaps: Iterable[HistoryGap], what: str = "runs") -> None:
     """Print on standard error from which periods runs may be missing."""
     for gap in gaps:
         period = f"from {moment(gap.from_unix_ms)} to {moment(gap.to_unix_ms)}"
-        note(f"runs {period} may be missing: {_GAPS.get(gap.reason, gap.reason)}")
+        note(f"{what} {period} may be missing: {_GAPS.get(gap.reason, gap.reason)}")
 
 
 async def show_run(

@@ -99,7 +99,9 @@ class Tally:
             self._groups[group.key] = _plus(self._groups[group.key], sums)
             if group.unix_ms:
                 self._intervals[group.unix_ms] = _plus(self._intervals[group.unix_ms], sums)
-        self._gaps |= {(gap.from_unix_ms, gap.reason): gap for gap in gaps_from(page.gaps)}
+        for gap in gaps_from(page.gaps):
+            # The gap before an upgrade starts with the retention period, which moves.
+            self._gaps[0 if gap.reason == "upgrade" else gap.from_unix_ms, gap.reason] = gap
 
     def report(self, last: pb.GetCostResponse) -> CostReport:
         return CostReport(

@@ -70,7 +70,8 @@ class RunDetails:
 @dataclass(frozen=True, slots=True)
 class HistoryGap:
     """A period from which runs may be missing on the node that answered. `reason` is snapshot,
-    disabled, evicted, overload, damaged, write_failed or erasure."""
+    disabled, evicted, overload, damaged, write_failed or erasure. A `CostReport` can also have
+    expired and upgrade."""
 
     from_unix_ms: int
     to_unix_ms: int

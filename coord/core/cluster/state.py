@@ -3,6 +3,7 @@
 compact_after   the revision at which level 1 was reached, named after its first use
 quota_bytes     the maximum size of the state; if missing, the leader derives it from its memory
 disk_quota      the maximum size of the values on disk; if missing, the free space decides
+calls_since     when an upgrade let the history record model calls, in Unix milliseconds
 guarded         1 once access control is enabled; it cannot be disabled again
 
 `coord.core.cluster.hold` adds those of a restored cluster."""
@@ -19,6 +20,7 @@ from coord.core.base.table import GivenRow, Row, Table
 _COMPACT_AFTER: Final = "compact_after"
 _QUOTA_BYTES: Final = "quota_bytes"
 _DISK_QUOTA: Final = "disk_quota"
+CALLS_SINCE: Final = "calls_since"
 GUARDED: Final = "guarded"
 
 

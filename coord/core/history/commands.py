@@ -12,7 +12,7 @@ from coord.core.base.invariants import invariant
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.cluster.state import level_1_since
+from coord.core.cluster.state import CALLS_SINCE, level_1_since, put_setting
 from coord.core.domain import CommandSpec, Domain
 from coord.core.history.state import (
     HISTORY_LEVEL,
@@ -24,6 +24,7 @@ from coord.core.history.state import (
     tables_size,
 )
 from coord.core.state import State
+from coord.core.tasks.attempts.model_calls import CALLS_LEVEL
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
@@ -186,9 +187,13 @@ def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> HistoryTables:
 
 
 def _level_raised(ctx: Context, tables: HistoryTables, before: int) -> None:
-    """Enable the history of a new cluster. An upgraded one has to opt in."""
-    if not before and ctx.level >= HISTORY_LEVEL and level_1_since(tables.cluster) == 0:
+    """Enable the history of a new cluster. An upgraded one has to opt in, and lacks its earlier
+    model calls."""
+    is_new = not before and level_1_since(tables.cluster) == 0
+    if is_new and ctx.level >= HISTORY_LEVEL:
         tables.switch(ctx, True)
+    if not is_new and before < CALLS_LEVEL <= ctx.level:
+        put_setting(tables.cluster, CALLS_SINCE, ctx.wall_ms)
 
 
 def _check(state: State) -> None:

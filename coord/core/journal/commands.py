@@ -304,7 +304,7 @@ WRITE: Final = CommandSpec(
         Trim(CHARGES_LEVEL, legacy.without_charges),
         compression_trim("items", "outcome"),
         Trim(INPUTS_LEVEL, legacy.without_inputs, optional=True),
-        Trim(CALLS_LEVEL, legacy.without_calls),
+        Trim(CALLS_LEVEL, legacy.without_calls, optional=True),
     ),
 )
 

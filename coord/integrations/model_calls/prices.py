@@ -5,9 +5,12 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 from decimal import Decimal
 from fnmatch import fnmatchcase
 from typing import NamedTuple
+
+from genai_prices import Usage, calc_price
 
 
 class _Rates(NamedTuple):
@@ -18,6 +21,10 @@ class _Rates(NamedTuple):
 
 
 _overrides: dict[str, _Rates] = {}
+
+# The first calculation loads the bundled data, which must not happen on a worker's event loop.
+with suppress(LookupError):
+    calc_price(Usage(input_tokens=1), "gpt-4o")
 
 
 def set_price(
@@ -58,8 +65,6 @@ def list_price(
     counts: Counter[str], model: str, provider: str, tier: Mapping[str, str]
 ) -> tuple[Decimal | None, str]:
     """Return the dollars at today's list price, or None if that is unknown, and the provider."""
-    from genai_prices import Usage, calc_price
-
     try:
         found = calc_price(Usage(**counts), model, provider_id=provider or None, price_context=tier)
     except (LookupError, ValueError):  # the latter if the counts contradict each other

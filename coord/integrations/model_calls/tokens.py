@@ -17,6 +17,8 @@ _DETAILS: Final = {
         "cache_read_input_tokens",
         "prompt_cache_hit_tokens",
         "input_token_details.cache_read",
+        "input_token_details.priority_cache_read",
+        "input_token_details.flex_cache_read",
     ),
     "cache_write_tokens": (
         "prompt_tokens_details.cache_write_tokens",
@@ -37,6 +39,8 @@ _DETAILS: Final = {
         "output_tokens_details.reasoning_tokens",
         "output_tokens_details.thinking_tokens",
         "output_token_details.reasoning",
+        "output_token_details.priority_reasoning",
+        "output_token_details.flex_reasoning",
         "details.reasoning_tokens",
     ),
     "input_audio_tokens": ("prompt_tokens_details.audio_tokens", "input_token_details.audio"),

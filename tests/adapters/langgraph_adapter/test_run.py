@@ -284,6 +284,26 @@ async def test_a_call_is_priced_and_an_answer_from_the_cache_is_not(cluster: Loc
     assert (call.model, call.usd) == ("gpt-4o", 0.00045)
 
 
+@pytest.mark.parametrize("stream", [False, True])
+async def test_a_node_that_is_resumed_pays_again(cluster: LocalCluster, stream: bool) -> None:
+    usage = {"input_tokens": 100, "output_tokens": 20, "total_tokens": 120}
+    replies = iter([AIMessage("hi", usage_metadata=usage) for _ in range(3)])
+    model = GenericFakeChatModel(messages=replies, disable_streaming=True)
+
+    async def draft(state: Log) -> Log:
+        return {"log": [(await model.ainvoke("hi")).content]}
+
+    async def confirm(state: Log) -> Log:
+        return {"log": [interrupt((await model.ainvoke("hi")).content)]}
+
+    handle = await task_for(cluster, chain(draft, confirm), stream=stream).submit("input")
+    await cluster.advance(days=1)
+    await handle.signal("resume", "yes")
+    await handle.result()
+    total = (await cluster.client.history.cost()).total
+    assert (total.calls, total.input_tokens, list(replies)) == (3, 300, [])
+
+
 APP = """
 import asyncio, operator, os
 from typing import Annotated, TypedDict

@@ -6,15 +6,17 @@ import asyncio
 import json
 from contextlib import closing
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 
 from agentnode import Agent, Context, days, hours
-from coord.client import Charges, Client, InvalidArgumentError, PermissionDeniedError
+from coord.client import Charges, Client, CoordError, InvalidArgumentError, PermissionDeniedError
 from coord.history.costs import CostFilter, find_calls
 from coord.history.pages import PageReader, Wanted
 from coord.history.store import Store
 from coord.integrations.usage import charge_usage, set_price
+from coord.runtime.driver import Driver
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
@@ -79,10 +81,23 @@ async def absurd(ctx: Context) -> None:
     await ctx.step(call)
 
 
+@agent.task()
+async def long_step(ctx: Context) -> None:
+    async def call() -> None:
+        try:
+            charge_usage(ctx, None, USAGE, model="cent")
+            await asyncio.sleep(20)
+        finally:
+            charge_usage(ctx, None, USAGE, model="cent")
+
+    await ctx.step(call)
+
+
 @agent.mailbox("chat")
 async def chat(ctx: Context) -> None:
     message = await ctx.receive_message()
     await ask(ctx)
+    charge_usage(ctx, None, USAGE, model="cent")
     await ctx.call(leaf)
     await ctx.reply(message, "ok")
     ctx.restart()
@@ -139,9 +154,15 @@ async def test_an_unfinished_run_counts_with_its_descendants(cluster) -> None:
 
 
 async def test_every_turn_of_a_mailbox_agent_counts(cluster) -> None:
-    for _ in range(10):
-        await cluster.client.mailboxes.request("chat/ann", "hi")
-    assert await spent(cluster.client, "label:mailbox") == {"chat/ann": 0.2}
+    for _ in range(2):
+        await asyncio.gather(*[cluster.client.mailboxes.request("chat/ann", n) for n in range(5)])
+        await cluster.advance(days=1)
+    assert await spent(cluster.client, "label:mailbox") == {"chat/ann": 0.3}
+    (task_id,) = await spent(cluster.client, "run")
+    await cluster.advance(days=6)
+    await cluster.client.mailboxes.request("chat/ann", "hi")
+    found = await cluster.client.history.cost(run_id=task_id)
+    assert [gap.reason for gap in found.gaps] == ["expired"]
 
 
 async def test_calls_outside_steps_count_once_for_each_attempt(cluster) -> None:
@@ -173,6 +194,79 @@ async def test_a_recorded_step_is_counted_after_any_crash() -> None:
         assert await spent(cluster.client, run_id=await run(leaf)) == {"": 0.01}
 
     await crash_everywhere(scenario)
+
+
+async def test_a_call_counts_if_its_worker_is_killed_later_in_the_step() -> None:
+    async with checked_cluster() as cluster:
+        workers, handle = cluster.work(agent), await long_step.submit()
+        await cluster.advance(seconds=0.1)
+        workers.kill()
+        await handle.result()
+        assert await spent(cluster.client) == {"": 0.03}
+
+
+async def test_a_call_that_ends_its_step_needs_no_report_of_its_own(cluster, monkeypatch) -> None:
+    monkeypatch.setattr(type(cluster.client.limits), "charge", charge := AsyncMock())
+    assert await spent(cluster.client, run_id=await run(flaky)) == {"": 0.03}
+    charge.assert_not_called()
+
+
+async def test_a_call_counts_after_its_task_is_cancelled(cluster) -> None:
+    handle = await long_step.submit()
+    await cluster.advance(seconds=1)
+    await handle.cancel()
+    await cluster.advance(seconds=30)
+    assert await spent(cluster.client) == {"": 0.02}
+
+
+async def test_a_deploy_neither_repeats_nor_reprices_a_call() -> None:
+    def release(price: int):
+        app = Agent()
+        set_price("changing", input=10 * price, output=40 * price)
+
+        @app.task()
+        async def talk(ctx: Context) -> None:
+            await ask(ctx, "changing")
+            await ctx.wait("go")
+            for _ in range(price):
+                await ask(ctx, "changing")
+
+        return app, talk
+
+    async with checked_cluster() as cluster:
+        app, talk = release(1)
+        async with cluster.work(app):
+            handle = await talk.submit()
+            await cluster.advance(seconds=1)
+        cluster.work(release(2)[0])
+        await handle.signal("go")
+        await handle.result()
+        calls = await cluster.client.history.model_calls(handle.task_id)
+        assert [call.usd for call in calls] == [0.01, 0.02, 0.02]
+
+
+@pytest.mark.parametrize(("level", "gaps"), [(8, ["upgrade"]), (7, ["upgrade", "disabled"])])
+async def test_the_time_before_an_upgrade_is_a_gap(monkeypatch, level, gaps) -> None:
+    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=level))
+    async with checked_cluster() as cluster:
+        client, history = cluster.client, cluster.client.history
+        cluster.work(agent)
+        old = await run(leaf)
+        with pytest.raises(CoordError, match="level 9"):
+            await history.cost()
+        await client.cluster.raise_level(8)
+        running = await long_step.submit()
+        await cluster.advance(seconds=1)
+        await client.cluster.raise_level(9)
+        await cluster.advance(seconds=1)
+        await history.configure(enabled=True)
+        await running.result()
+        new = await run(leaf)
+        assert await spent(client, "task") == {running.task_id: 0.01, new: 0.01}
+        for run_id, reasons in ("", gaps), (old, gaps), (new, []):
+            assert [gap.reason for gap in (await history.cost(run_id=run_id)).gaps] == reasons
+        await cluster.advance(days=8)
+        assert (await history.cost()).gaps == ()
 
 
 @pytest.mark.parametrize(

@@ -389,7 +389,7 @@ CHARGE: Final = CommandSpec(
     validate=_validate_charge,
     settle=settle_named,
     cost=_charge_cost,
-    trims=(Trim(CALLS_LEVEL, _without_calls),),
+    trims=(Trim(CALLS_LEVEL, _without_calls, optional=True),),
 )
 
 COMMANDS: Final[tuple[CommandSpec, ...]] = (TAKE_LIMIT, RETURN_LIMIT, CHARGE)

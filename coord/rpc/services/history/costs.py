@@ -12,6 +12,7 @@ from coord.core.base.access import ALL_NAMES, SOME_NAME, Span, Thing, Verb, only
 from coord.core.base.bounds import check_labels, validate_name
 from coord.core.base.names import end_of
 from coord.core.base.request import labels_of
+from coord.core.cluster.state import CALLS_SINCE
 from coord.core.state import State
 from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, ReportedCall
 from coord.core.tasks.records import serial_of, task_id_of
@@ -63,8 +64,9 @@ async def _get(backend: Backend, call: Call) -> bytes:
         request.omit_descendants,
         _rights_of(backend.rules.caller(call), namespace),
     )
+    since_ms = max(request.since_unix_ms, _start_ms(state, wanted))
     response = await history.read(partial(_page, request, wanted))
-    response.gaps.extend(_gaps(history, request.since_unix_ms, wanted))
+    response.gaps.extend(_gaps(history, since_ms, wanted.until_ms))
     response.enabled = history.tables.settings.enabled
     response.restricted = not wanted.may_read(TASK, request.queue)
     excluded = history.tables.excluded.keys_between((namespace, request.queue), end_of(namespace))
@@ -120,14 +122,32 @@ def _page(request: pb.GetCostRequest, wanted: CostFilter, store: Store) -> pb.Ge
     return response
 
 
-def _gaps(history: History, asked_ms: int, wanted: CostFilter) -> list[pb.HistoryGap]:
-    gaps = gap_messages(
-        gap
-        for gap in history.gaps
-        if gap.to_ms >= wanted.since_ms and gap.from_ms < wanted.until_ms
-    )
-    from_ms = max(asked_ms, history.tables.settings.began_wall_ms)
-    if asked_ms and from_ms < history.since_ms - _EXPIRY_SLACK_MS:
-        expired = pb.HistoryGap(from_unix_ms=from_ms, to_unix_ms=history.since_ms, reason="expired")
-        return [expired, *gaps]
-    return gaps
+def _start_ms(state: State, wanted: CostFilter) -> int:
+    """Return when the requested task was submitted, or 0 if that is unknown."""
+    task = state.tasks.get(serial_of(wanted.task_id))
+    if (
+        task is None
+        or task.queue[0] != wanted.namespace
+        or not wanted.may_read(TASK, task.queue[1])
+    ):
+        return 0
+    return task.submitted_wall_ms
+
+
+def _gaps(history: History, since_ms: int, until_ms: int) -> list[pb.HistoryGap]:
+    """Return the gaps in a period. Without a start, it is the retention period."""
+    began_ms, kept_ms = history.tables.settings.began_wall_ms, history.since_ms
+    upgraded_ms = history.tables.cluster.get(CALLS_SINCE) or 0
+    since_ms = since_ms or max(0, kept_ms)
+    periods = []
+    if upgraded_ms:
+        periods += [(since_ms, upgraded_ms, "upgrade"), (upgraded_ms, began_ms, "disabled")]
+    if (first_ms := max(since_ms, began_ms, upgraded_ms)) < kept_ms - _EXPIRY_SLACK_MS:
+        periods.append((first_ms, kept_ms, "expired"))
+    gaps = [
+        pb.HistoryGap(from_unix_ms=from_ms, to_unix_ms=to_ms, reason=reason)
+        for from_ms, to_ms, reason in periods
+        if from_ms < to_ms
+    ]
+    gaps += gap_messages(history.gaps)
+    return [gap for gap in gaps if gap.to_unix_ms >= since_ms and gap.from_unix_ms < until_ms]
