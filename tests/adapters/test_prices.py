@@ -77,6 +77,11 @@ def test_the_service_tier_changes_the_price() -> None:
     assert micro_usd("gpt-5", PLAIN, service_tier="flex") == micro_usd("gpt-5", PLAIN) / 2
 
 
+def test_a_name_may_start_with_its_provider() -> None:
+    assert micro_usd("anthropic/claude-sonnet-4-5", PLAIN) == 3_000 + 1_500
+    assert micro_usd("ollama/our-own", PLAIN) is None
+
+
 def test_what_is_unknown_is_not_free() -> None:
     assert micro_usd("our-own", PLAIN) is None
     assert micro_usd("", PLAIN) is None

@@ -65,8 +65,9 @@ def list_price(
     counts: Counter[str], model: str, provider: str, tier: Mapping[str, str]
 ) -> tuple[Decimal | None, str]:
     """Return the dollars at today's list price, or None if that is unknown, and the provider."""
+    seller = provider or ("litellm" if "/" in model else None)  # it reads "PROVIDER/MODEL"
     try:
-        found = calc_price(Usage(**counts), model, provider_id=provider or None, price_context=tier)
+        found = calc_price(Usage(**counts), model, provider_id=seller, price_context=tier)
     except (LookupError, ValueError):  # the latter if the counts contradict each other
         return None, provider
     # The price is also zero for a model that is billed in other units, such as seconds.

@@ -11,7 +11,7 @@ from agentnode import AsyncTaskContext, TaskContext
 from agentnode.handler.adapters import record_model_call, warn_once
 from coord.client.durations import Duration, to_ms
 from coord.integrations.model_calls.prices import list_price, own_price
-from coord.integrations.model_calls.tokens import counts_of, field
+from coord.integrations.model_calls.tokens import advisors_in, counts_of, field
 
 # The cluster's bounds. A record beyond them would fail the journal write that carries it.
 _MAX_NAME_BYTES: Final = 256
@@ -43,11 +43,15 @@ def record(
     if latency_ms is not None:
         call["latency_ms"] = round(max(0, min(to_ms(latency_ms), _MAX_AMOUNT)))
     record_model_call(ctx, call, model)
+    for advisor in advisors_in(usage_in(reported)):
+        record(ctx, advisor, "", provider, 0)
 
 
 def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
-    """Return the fields of a coord.v1.ModelCall for a response or its usage."""
+    """Return the fields of a coord.v1.ModelCall for a response or its usage, without advisors."""
     counts, usd = counts_of(usage_in(reported)), None
+    for advisor in advisors_in(usage_in(reported)):
+        counts -= counts_of(advisor)
     model = _text(reported, "model", "model_name") or requested
     provider = provider or _text(reported, "provider_name", "model_provider")
     if counts:

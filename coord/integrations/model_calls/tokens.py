@@ -80,6 +80,14 @@ def counts_of(usage: object) -> Counter[str]:
     by_lifetime = counts["cache_write_5m_tokens"] + counts["cache_write_1h_tokens"]
     counts["cache_write_tokens"] = max(counts["cache_write_tokens"], by_lifetime)
     # Anthropic bills every iteration, but leaves some, such as compaction, out of the top level.
+    return counts | sum(map(counts_of, _iterations_in(usage)), Counter[str]())
+
+
+def advisors_in(usage: object) -> list[object]:
+    """Return the usage of the other models that Anthropic has consulted during a request."""
+    return [one for one in _iterations_in(usage) if field(one, "type") == "advisor_message"]
+
+
+def _iterations_in(usage: object) -> list[object]:
     iterations = field(usage, "iterations")
-    parts = map(counts_of, iterations if isinstance(iterations, list) else ())
-    return counts | sum(parts, Counter[str]())
+    return iterations if isinstance(iterations, list) else []

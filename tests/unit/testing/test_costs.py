@@ -27,6 +27,7 @@ from tests.unit.history.test_history_copies import read
 USAGE = {"input_tokens": 600, "output_tokens": 100, "cache_read_tokens": 50}
 ACME = {"tenant": "acme"}
 set_price("cent", input=10, output=40)
+set_price("dime", input=100, output=400)
 agent = Agent(queue="llm")
 
 
@@ -91,6 +92,13 @@ async def long_step(ctx: Context) -> None:
             charge_usage(ctx, None, USAGE, model="cent")
 
     await ctx.step(call)
+
+
+@agent.task()
+async def advised(ctx: Context) -> None:
+    advice = {**USAGE, "type": "advisor_message", "model": "dime"}
+    iterations = [{**USAGE, "type": "compaction"}, advice, {**USAGE, "type": "message"}]
+    charge_usage(ctx, None, {"model": "cent", "usage": {**USAGE, "iterations": iterations}})
 
 
 @agent.mailbox("chat")
@@ -181,6 +189,11 @@ async def test_repeated_and_overtaken_reports_count_once(cluster) -> None:
     assert await spent(cluster.client) == {"": 3}
     with pytest.raises(InvalidArgumentError, match=r"charges\.calls"):
         await report(cluster.client, "q", [1], input_tokens=2**63)
+
+
+async def test_an_advisor_has_its_own_price(cluster) -> None:
+    await run(advised)
+    assert await spent(cluster.client, "model") == {"dime": 0.1, "cent": 0.02}
 
 
 async def test_absurd_usage_does_not_fail_the_task(cluster) -> None:
