@@ -86,6 +86,8 @@ nav:
           - guides/cli.md
           - guides/client.md
           - guides/http.md
+          - guides/typescript.md
+          - guides/webhooks.md
           - guides/web-app.md
           - guides/any-language.md
       - Examples:

@@ -38,7 +38,7 @@ from agentnode.sdk.handles import Handle, as_completed, gather
 from agentnode.sdk.keys import key
 from agentnode.sdk.middleware.operation import Operation
 from agentnode.sdk.nodes import Node, approve, delay, wait_for
-from agentnode.sdk.options import Concurrency, FunctionOptions, Retry
+from agentnode.sdk.options import Concurrency, Debounce, FunctionOptions, Retry
 from agentnode.sdk.workflow import WorkflowFunction
 from agentnode.sdk.workflow_end import WorkflowEnd
 from agentnode.sdk.workflow_handle import WorkflowHandle
@@ -77,6 +77,7 @@ __all__ = [
     "Concurrency",
     "Context",
     "CoordError",
+    "Debounce",
     "DefinitionWarning",
     "Event",
     "ExecRunner",

@@ -27,6 +27,7 @@ from agentnode.handler.child_handles import Callee, ChildHandle
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages, watched
 from agentnode.handler.shared_client import SharedClient
 from agentnode.replay import signals as waiting
+from agentnode.replay.batches import burst_of
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.coroutines import DurableCall, returns_coroutine
@@ -235,6 +236,40 @@ class AsyncTaskContext(BaseContext):
     ) -> Coroutine[Any, Any, Message[Any]]:
         """Wait for a message, and return all of it. See `TaskContext.receive_message`."""
         return Messages(self._run).receive_message(mailbox, returns, options)
+
+    @overload
+    def receive_batch(
+        self,
+        mailbox: str | None = None,
+        *,
+        quiet_ms: Duration,
+        max_wait_ms: Duration | None = None,
+        returns: type[_T],
+        **options: Unpack[WaitOptions],
+    ) -> Coroutine[Any, Any, list[Message[_T]]]: ...
+    @overload
+    def receive_batch(
+        self,
+        mailbox: str | None = None,
+        *,
+        quiet_ms: Duration,
+        max_wait_ms: Duration | None = None,
+        returns: Any = Any,
+        **options: Unpack[WaitOptions],
+    ) -> Coroutine[Any, Any, list[Message[Any]]]: ...
+    @returns_coroutine
+    def receive_batch(
+        self,
+        mailbox: str | None = None,
+        *,
+        quiet_ms: Duration,
+        max_wait_ms: Duration | None = None,
+        returns: Any = Any,
+        **options: Unpack[WaitOptions],
+    ) -> Coroutine[Any, Any, list[Message[Any]]]:
+        """Wait for a burst of messages, and return them. See `TaskContext.receive_batch`."""
+        burst = burst_of(quiet_ms, max_wait_ms)
+        return Messages(self._run).receive_batch(mailbox, returns, burst, options)
 
     @overload
     def request(

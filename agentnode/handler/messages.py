@@ -38,6 +38,7 @@ from agentnode.errors import (
     check_retry_ms,
 )
 from agentnode.replay import signals
+from agentnode.replay.batches import Burst, collect
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commands import command_of, perform, perform_blocking
@@ -146,6 +147,27 @@ class Messages:
         self, mailbox: str | None, returns: Any, options: WaitOptions
     ) -> Message[Any]:
         """See `TaskContext.receive_message`."""
+        name = self._receives_from(mailbox)
+        read = partial(self._message_in, name, returns)
+        return await self._wait((MAILBOX_SIGNAL + name,), options, read)
+
+    async def receive_batch(
+        self, mailbox: str | None, returns: Any, burst: Burst, options: WaitOptions
+    ) -> list[Message[Any]]:
+        """See `TaskContext.receive_batch`."""
+        name, is_valid = self._receives_from(mailbox), partial(_is_valid, returns)
+
+        async def receive() -> list[Message[Any]]:
+            signal = MAILBOX_SIGNAL + name
+            entries = await collect(self._run, self._origin, signal, burst, options, is_valid)
+            if entries is None:
+                raise WaitTimeoutError(f"no message arrived in mailbox {name!r} in time")
+            return [self._message_in(name, returns, one) for one in entries]
+
+        batch = await receive() if self._on_loop is None else self._on_loop(receive())
+        return batch or [await self.receive_message(name, returns, options)]
+
+    def _receives_from(self, mailbox: str | None) -> str:
         if mailbox is None and not self._own:
             raise PermanentError(
                 "this task has no mailbox of its own, because no message has started it: pass the"
@@ -153,8 +175,7 @@ class Messages:
             )
         name = self._own if mailbox is None else check_mailbox(mailbox)
         self._run.has_received = True
-        read = partial(self._message_in, name, returns)
-        return await self._wait((MAILBOX_SIGNAL + name,), options, read)
+        return name
 
     async def request(
         self, mailbox: str, value: Any, returns: Any, timeout_ms: Duration, key: str | None
@@ -292,6 +313,14 @@ def _value_of(data: bytes, returns: Any, what: str) -> Any:
         raise InvalidMessageError(
             f"{what} does not match the type that the handler expects: {text_of(error)}"
         ) from None
+
+
+def _is_valid(returns: Any, entry: JournalEntry) -> bool:
+    try:
+        _value_of(entry.outcome, returns, "the message")
+    except InvalidMessageError:
+        return False
+    return True
 
 
 def note_key_read(run: Run, slot: Slot) -> None:

@@ -28,6 +28,7 @@ from agentnode.handler.child_handles import BlockingChildHandle, Callee, blockin
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages
 from agentnode.handler.shared_client import SharedBlockingClient, SharedClient
 from agentnode.replay import signals as waiting
+from agentnode.replay.batches import burst_of
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.patches import patched
@@ -271,6 +272,42 @@ class TaskContext(BaseContext):
     ) -> Message[Any]:
         """Do the same as `receive`, but return the whole message, for `reply`."""
         return blocking(self._messages().receive_message(mailbox, returns, options))
+
+    @overload
+    def receive_batch(
+        self,
+        mailbox: str | None = None,
+        *,
+        quiet_ms: Duration,
+        max_wait_ms: Duration | None = None,
+        returns: type[_T],
+        **options: Unpack[WaitOptions],
+    ) -> list[Message[_T]]: ...
+    @overload
+    def receive_batch(
+        self,
+        mailbox: str | None = None,
+        *,
+        quiet_ms: Duration,
+        max_wait_ms: Duration | None = None,
+        returns: Any = Any,
+        **options: Unpack[WaitOptions],
+    ) -> list[Message[Any]]: ...
+    def receive_batch(
+        self,
+        mailbox: str | None = None,
+        *,
+        quiet_ms: Duration,
+        max_wait_ms: Duration | None = None,
+        returns: Any = Any,
+        **options: Unpack[WaitOptions],
+    ) -> list[Message[Any]]:
+        """Wait for a burst of up to 1,000 messages, and return them in order. It ends `quiet_ms`
+        after the last was sent, or `max_wait_ms` after the first, and includes all that are unread
+        by then. `timeout_ms` limits the wait for the first. A message that does not match `returns`
+        ends the batch, and makes the next receive raise InvalidMessageError."""
+        burst = burst_of(quiet_ms, max_wait_ms)
+        return blocking(self._messages().receive_batch(mailbox, returns, burst, options))
 
     @overload
     def request(

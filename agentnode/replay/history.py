@@ -83,6 +83,7 @@ class History:
         self.restart: JournalEntry | None = None  # it holds the input from `ctx.restart`
         self.inherited: dict[str, bytes] = {}  # outcomes of the children of a fork's source, by ID
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
+        self.collected: dict[str, list[JournalEntry]] = {}  # see `agentnode.replay.batches`
         self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
         self.patches: dict[str, bool] = {}
         self.has_plain_steps = False

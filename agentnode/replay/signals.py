@@ -50,7 +50,10 @@ async def next_outcome(
     after calling `on_skip` with the entry and the error."""
     key = options.get("key")
     while True:
-        entry = await DurableCall(run, wait_of(signals, key), origin).wait(signals, options)
+        if signals and (collected := run.history.collected.get(signals[0])):
+            entry = collected.pop(0)
+        else:
+            entry = await DurableCall(run, wait_of(signals, key), origin).wait(signals, options)
         key = f"{entry.key}:again"
         refusal_of = partial(Call, Kind.STEP, f"{entry.key}:refused", True, Any, internal=True)
         if entry.stored_key in run.history.returned:

@@ -235,6 +235,8 @@ class Agent:
                 "each mailbox has one task at a time, so an agent has no concurrency key: use"
                 " limits= to restrict how many run"
             )
+        if any(one.startswith("debounce") for one in options):
+            raise TypeError("an agent cannot have debounce: call ctx.receive_batch in its handler")
         if options.get("cache_ms"):
             raise TypeError("an agent cannot have cache_ms: a cached result would receive nothing")
         task = partial(

@@ -21,7 +21,7 @@ from agentnode.sdk.large_arguments import submit_in_batches
 from agentnode.sdk.middleware.operation import Middleware
 from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
-from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
+from agentnode.sdk.options import HEDGE, FunctionOptions, overridden, rates_of, spec_of
 from agentnode.sdk.run_specs import CONFLICT, digest_of, run_spec
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.subscriptions import MessageTasks
@@ -152,10 +152,7 @@ class TaskFunction(Generic[P, R]):
         Raises TypeError for an invalid option.
         """
         changed = copy.copy(self)
-        changed._options = {
-            **self._options,
-            **resolved(options, self.name, self._signature.names),
-        }
+        changed._options = overridden(self._options, options, self._signature.names)
         return changed
 
     def spec(self, *args: P.args, **kwargs: P.kwargs) -> TaskSpec:

@@ -14,6 +14,7 @@ from typing import Any, Final, Literal, TypeVar
 import pydantic
 
 from agentnode.base.durations import Duration, Share, to_ms
+from agentnode.errors import check_retry_ms
 from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
@@ -32,6 +33,10 @@ _NOT_HERE: Final = {
     "retries": "use retry=Retry(max_attempts)",
 }
 HEDGE: Final = "hedge_after_ms"
+_SAME_KEY: Final = (
+    "the key of debounce= is also the concurrency key: give concurrency= the same key, or use"
+    " limits= to restrict how many tasks run"
+)
 _NO_FIELDS: Final = frozenset({"rate", HEDGE})  # of `TaskSpec`
 _KEYS: Final = frozenset({"concurrency_key", "fairness_key", "affinity_key"})
 _FROM_DATA: Final = (ArgumentKey, Placeholder)
@@ -71,12 +76,30 @@ class Concurrency:
         strategy_of(self.strategy)
 
 
+@dataclass(frozen=True, slots=True)
+class Debounce:
+    """Turns a burst of submits with the same key into one run, which has the last arguments. It
+    starts `quiet_ms` after the last submit, or `max_wait_ms` after the first. The key is also the
+    task's concurrency key, and is ordered unless `concurrency=` says otherwise."""
+
+    key: Key
+    _: KW_ONLY
+    quiet_ms: Duration
+    max_wait_ms: Duration | None = None
+
+    def __post_init__(self) -> None:
+        for name, value in ("quiet_ms", self.quiet_ms), ("max_wait_ms", self.max_wait_ms):
+            if value is not None and not check_retry_ms(name, to_ms(value)):
+                raise ValueError(f"{name} must be at least 1 ms, not {value!r}")
+
+
 class FunctionOptions(TaskOptions, total=False):
     """The keyword options of a task function."""
 
     queue: str
     retry: Retry
     concurrency: Concurrency | int  # a number limits all tasks of the function
+    debounce: Debounce
     rate: Rate  # how fast tasks of the function may start
     fairness: Key
     affinity: Key
@@ -95,6 +118,8 @@ def resolved(options: FunctionOptions, task_name: str, arguments: Sequence[str])
             del found["on_exhausted"]
     if "concurrency" in plain:
         found |= _concurrency(plain.pop("concurrency"), task_name)
+    if "debounce" in plain:
+        found |= _debounce(_instance("debounce", plain.pop("debounce"), Debounce), found)
     for name in {"fairness", "affinity"} & plain.keys():
         found[f"{name}_key"] = _not_fixed(plain.pop(name))
     rate = {"rate": _instance("rate", plain.pop("rate"), Rate)} if "rate" in plain else {}
@@ -169,6 +194,35 @@ def _concurrency(value: object, task_name: str) -> dict[str, Any]:
         "concurrency_limit": rule.limit,
         "concurrency_strategy": strategy_of(rule.strategy),
     }
+
+
+def _debounce(rule: Debounce, given: Mapping[str, Any]) -> dict[str, Any]:
+    if given.get("concurrency_key", rule.key) != rule.key:
+        raise TypeError(_SAME_KEY)
+    return {
+        "concurrency_key": _not_fixed(rule.key),
+        "concurrency_limit": given.get("concurrency_limit", 1),
+        "concurrency_strategy": given.get("concurrency_strategy", ConcurrencyStrategy.ORDERED),
+        "debounce_ms": rule.quiet_ms,
+        "debounce_max_wait_ms": rule.max_wait_ms or 0,
+    }
+
+
+def overridden(
+    options: Mapping[str, Any], given: FunctionOptions, arguments: Sequence[str]
+) -> dict[str, Any]:
+    """Return resolved options with the changes of `TaskFunction.options`."""
+    changes = resolved(given, options["type"], arguments)
+    keeps_debounce = options.get("debounce_ms") and "debounce_ms" not in changes
+    if (
+        keeps_debounce
+        and "concurrency" in given
+        and changes["concurrency_key"] != options.get("concurrency_key")
+    ):
+        raise TypeError(_SAME_KEY)
+    if changes.get("debounce_ms") == 0:
+        changes["debounce_max_wait_ms"] = 0
+    return {**options, **changes}
 
 
 def _hedge_ms(value: Any) -> int:

@@ -30,11 +30,11 @@ def check_subscription(topic: str, name: str, ordered: bool, options: Mapping[st
         if options.get(option):
             raise TypeError(f"a subscriber runs once for each message, so it cannot have {option}")
     strategy = strategy_of(options.get("concurrency_strategy", "ordered"))
-    has_key = options.keys() & {"concurrency", "concurrency_key", "concurrency_limit"}
+    has_key = options.keys() & {"concurrency", "concurrency_key", "concurrency_limit", "debounce"}
     if ordered and (has_key or strategy not in _ORDERED):
         raise TypeError(
             "a subscriber's concurrency key is the message's key: use limits= to restrict how many"
-            " tasks run, or pass ordered=False to set your own concurrency"
+            " tasks run, or pass ordered=False to set your own concurrency or debounce"
         )
 
 
@@ -68,7 +68,11 @@ class MessageTasks:
             labels["message_key"] = message.key
         spec = replace(spec, labels={**labels, **(spec.labels or {})})
         if self._strategy is None or not message.key:
-            return spec
+            return (
+                spec
+                if spec.concurrency_key
+                else replace(spec, debounce_ms=0, debounce_max_wait_ms=0)
+            )
         key = f"{message.topic}/{message.subscription}/{message.key}"
         if len(key.encode()) > _MAX_NAME_BYTES:
             key = hashlib.sha256(key.encode()).hexdigest()

@@ -49,6 +49,8 @@ class TaskSpec:
     affinity_wait_ms: int = 0  # how long to wait for that worker; 0 means 3000
     payload_form: int = field(default=0, compare=False)  # a PayloadForm
     cache_ms: int = 0  # reuse the result of an equal task for this long
+    debounce_ms: int = 0  # quiet period, in which a newer task with the key replaces it
+    debounce_max_wait_ms: int = 0  # the longest wait of a debounced burst
 
     @classmethod
     def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:
@@ -96,3 +98,5 @@ class TaskOptions(TypedDict, total=False):
     affinity_wait_ms: Duration
     payload_form: int
     cache_ms: Duration
+    debounce_ms: Duration
+    debounce_max_wait_ms: Duration

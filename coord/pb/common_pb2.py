@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x63oord/v1/common.proto\x12\x08\x63oord.v1\"z\n\rRequestHeader\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12\x13\n\x0b\x61\x63ked_below\x18\x03 \x01(\x04\x12.\n\ncompressed\x18\xbe\x01 \x03(\x0b\x32\x19.coord.v1.CompressedValue\"J\n\x0f\x43ompressedValue\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0c\n\x04size\x18\x02 \x01(\r\x12\r\n\x05\x63rc32\x18\x03 \x01(\x07\x12\x0b\n\x03key\x18\x04 \x01(\x0c\"Y\n\x0cTraceContext\x12\x13\n\x0btraceparent\x18\x01 \x01(\t\x12\x12\n\ntracestate\x18\x02 \x01(\t\x12\x14\n\x07\x62\x61ggage\x18\x03 \x01(\tH\x00\x88\x01\x01\x42\n\n\x08_baggage\"U\n\x0eResponseHeader\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x10\n\x08revision\x18\x04 \x01(\x04\"\x92\x01\n\tItemError\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x33\n\x08metadata\x18\x03 \x03(\x0b\x32!.coord.v1.ItemError.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x63oord/v1/common.proto\x12\x08\x63oord.v1\"z\n\rRequestHeader\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12\x13\n\x0b\x61\x63ked_below\x18\x03 \x01(\x04\x12.\n\ncompressed\x18\xbe\x01 \x03(\x0b\x32\x19.coord.v1.CompressedValue\"J\n\x0f\x43ompressedValue\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0c\n\x04size\x18\x02 \x01(\r\x12\r\n\x05\x63rc32\x18\x03 \x01(\x07\x12\x0b\n\x03key\x18\x04 \x01(\x0c\",\n\x07Receipt\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\nmessage_id\x18\x02 \x01(\t\"Y\n\x0cTraceContext\x12\x13\n\x0btraceparent\x18\x01 \x01(\t\x12\x12\n\ntracestate\x18\x02 \x01(\t\x12\x14\n\x07\x62\x61ggage\x18\x03 \x01(\tH\x00\x88\x01\x01\x42\n\n\x08_baggage\"U\n\x0eResponseHeader\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x10\n\x08revision\x18\x04 \x01(\x04\"\x92\x01\n\tItemError\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x33\n\x08metadata\x18\x03 \x03(\x0b\x32!.coord.v1.ItemError.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -28,12 +28,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REQUESTHEADER']._serialized_end=157
   _globals['_COMPRESSEDVALUE']._serialized_start=159
   _globals['_COMPRESSEDVALUE']._serialized_end=233
-  _globals['_TRACECONTEXT']._serialized_start=235
-  _globals['_TRACECONTEXT']._serialized_end=324
-  _globals['_RESPONSEHEADER']._serialized_start=326
-  _globals['_RESPONSEHEADER']._serialized_end=411
-  _globals['_ITEMERROR']._serialized_start=414
-  _globals['_ITEMERROR']._serialized_end=560
-  _globals['_ITEMERROR_METADATAENTRY']._serialized_start=513
-  _globals['_ITEMERROR_METADATAENTRY']._serialized_end=560
+  _globals['_RECEIPT']._serialized_start=235
+  _globals['_RECEIPT']._serialized_end=279
+  _globals['_TRACECONTEXT']._serialized_start=281
+  _globals['_TRACECONTEXT']._serialized_end=370
+  _globals['_RESPONSEHEADER']._serialized_start=372
+  _globals['_RESPONSEHEADER']._serialized_end=457
+  _globals['_ITEMERROR']._serialized_start=460
+  _globals['_ITEMERROR']._serialized_end=606
+  _globals['_ITEMERROR_METADATAENTRY']._serialized_start=559
+  _globals['_ITEMERROR_METADATAENTRY']._serialized_end=606
 # @@protoc_insertion_point(module_scope)

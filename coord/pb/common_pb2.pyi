@@ -29,6 +29,14 @@ class CompressedValue(_message.Message):
     key: bytes
     def __init__(self, index: _Optional[int] = ..., size: _Optional[int] = ..., crc32: _Optional[int] = ..., key: _Optional[bytes] = ...) -> None: ...
 
+class Receipt(_message.Message):
+    __slots__ = ("topic", "message_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    message_id: str
+    def __init__(self, topic: _Optional[str] = ..., message_id: _Optional[str] = ...) -> None: ...
+
 class TraceContext(_message.Message):
     __slots__ = ("traceparent", "tracestate", "baggage")
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]

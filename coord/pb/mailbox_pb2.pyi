@@ -10,7 +10,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SendMessageRequest(_message.Message):
-    __slots__ = ("header", "mailbox", "group", "topic", "value", "key", "message_id", "headers", "expected_offset", "reply_within_ms", "call")
+    __slots__ = ("header", "mailbox", "group", "topic", "value", "key", "message_id", "headers", "expected_offset", "reply_within_ms", "call", "receipt")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -29,6 +29,7 @@ class SendMessageRequest(_message.Message):
     EXPECTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     REPLY_WITHIN_MS_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     mailbox: str
     group: str
@@ -40,7 +41,8 @@ class SendMessageRequest(_message.Message):
     expected_offset: int
     reply_within_ms: int
     call: _journal_pb2.JournalCall
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., mailbox: _Optional[str] = ..., group: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[bytes] = ..., key: _Optional[str] = ..., message_id: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., expected_offset: _Optional[int] = ..., reply_within_ms: _Optional[int] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ...) -> None: ...
+    receipt: _common_pb2.Receipt
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., mailbox: _Optional[str] = ..., group: _Optional[str] = ..., topic: _Optional[str] = ..., value: _Optional[bytes] = ..., key: _Optional[str] = ..., message_id: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., expected_offset: _Optional[int] = ..., reply_within_ms: _Optional[int] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ...) -> None: ...
 
 class SendMessageResponse(_message.Message):
     __slots__ = ("header", "offset", "duplicate", "recipients", "request_id", "recorded")

@@ -102,7 +102,7 @@ ERROR_CLASS_TRANSIENT: ErrorClass
 ERROR_CLASS_OVERLOAD: ErrorClass
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent", "version", "traces", "acks", "readings")
+    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent", "version", "traces", "acks", "readings", "receipt")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     REFUSE_INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
@@ -112,6 +112,7 @@ class SubmitRequest(_message.Message):
     TRACES_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
     READINGS_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     tasks: _containers.RepeatedCompositeFieldContainer[_task_spec_pb2.TaskSpec]
     refuse_infeasible: bool
@@ -121,7 +122,8 @@ class SubmitRequest(_message.Message):
     traces: _containers.RepeatedCompositeFieldContainer[_common_pb2.TraceContext]
     acks: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.CommittedAck]
     readings: _containers.RepeatedCompositeFieldContainer[_task_type_pb2.PayloadReading]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: bool = ..., gang: bool = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ..., traces: _Optional[_Iterable[_Union[_common_pb2.TraceContext, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[_workflow_pb2.CommittedAck, _Mapping]]] = ..., readings: _Optional[_Iterable[_Union[_task_type_pb2.PayloadReading, _Mapping]]] = ...) -> None: ...
+    receipt: _common_pb2.Receipt
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: bool = ..., gang: bool = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ..., traces: _Optional[_Iterable[_Union[_common_pb2.TraceContext, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[_workflow_pb2.CommittedAck, _Mapping]]] = ..., readings: _Optional[_Iterable[_Union[_task_type_pb2.PayloadReading, _Mapping]]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ...) -> None: ...
 
 class SubmittedTask(_message.Message):
     __slots__ = ("task_id", "revision", "existed")

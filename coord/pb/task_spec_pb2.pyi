@@ -62,7 +62,7 @@ class Relatives(_message.Message):
     def __init__(self, parent_task_id: _Optional[str] = ..., child_count: _Optional[int] = ..., children: _Optional[_Iterable[_Union[Child, _Mapping]]] = ...) -> None: ...
 
 class TaskSpec(_message.Message):
-    __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size", "payload_form", "cache_ms")
+    __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size", "payload_form", "cache_ms", "debounce_ms", "debounce_max_wait_ms")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -96,6 +96,8 @@ class TaskSpec(_message.Message):
     SIZE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FORM_FIELD_NUMBER: _ClassVar[int]
     CACHE_MS_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_MS_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     payload: bytes
     priority: int
@@ -122,4 +124,6 @@ class TaskSpec(_message.Message):
     size: int
     payload_form: PayloadForm
     cache_ms: int
-    def __init__(self, queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., type: _Optional[str] = ..., delay_ms: _Optional[int] = ..., not_before_unix_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., backoff_initial_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., backoff_multiplier_permille: _Optional[int] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., total_timeout_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_lost_leases: _Optional[int] = ..., needs: _Optional[_Union[_scheduling_pb2.Needs, _Mapping]] = ..., schedule_to_start_timeout_ms: _Optional[int] = ..., retry_jitter_permille: _Optional[int] = ..., on_exhausted: _Optional[_Union[OnExhausted, str]] = ..., deadline_ms: _Optional[int] = ..., weight: _Optional[int] = ..., size: _Optional[int] = ..., payload_form: _Optional[_Union[PayloadForm, str]] = ..., cache_ms: _Optional[int] = ...) -> None: ...
+    debounce_ms: int
+    debounce_max_wait_ms: int
+    def __init__(self, queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., type: _Optional[str] = ..., delay_ms: _Optional[int] = ..., not_before_unix_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., backoff_initial_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., backoff_multiplier_permille: _Optional[int] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., total_timeout_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_lost_leases: _Optional[int] = ..., needs: _Optional[_Union[_scheduling_pb2.Needs, _Mapping]] = ..., schedule_to_start_timeout_ms: _Optional[int] = ..., retry_jitter_permille: _Optional[int] = ..., on_exhausted: _Optional[_Union[OnExhausted, str]] = ..., deadline_ms: _Optional[int] = ..., weight: _Optional[int] = ..., size: _Optional[int] = ..., payload_form: _Optional[_Union[PayloadForm, str]] = ..., cache_ms: _Optional[int] = ..., debounce_ms: _Optional[int] = ..., debounce_max_wait_ms: _Optional[int] = ...) -> None: ...

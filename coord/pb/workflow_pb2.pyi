@@ -921,14 +921,16 @@ class ExplainWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeReason, _Mapping]]] = ..., state: _Optional[_Union[WorkflowState, str]] = ...) -> None: ...
 
 class SignalWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "signal")
+    __slots__ = ("header", "id", "signal", "receipt")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     signal: WorkflowSignal
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., signal: _Optional[_Union[WorkflowSignal, _Mapping]] = ...) -> None: ...
+    receipt: _common_pb2.Receipt
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., signal: _Optional[_Union[WorkflowSignal, _Mapping]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ...) -> None: ...
 
 class SignalWorkflowResponse(_message.Message):
     __slots__ = ("header", "existed")

@@ -40,4 +40,6 @@ OPTIONS: Final = (
     Option(name='affinity_wait_ms', type='duration', max=31622400000, in_needs=True, only_with='affinity_key', help='Maximum wait for the preferred worker, after which any worker may claim the task. 0 means 3000.'),
     Option(name='payload_form', type='choice', words=('unspecified', 'single', 'named', 'none'), level=8, advisory=True, refusal='must be SINGLE, NAMED, NONE or unspecified', annotation='int', help="Whether the payload is the task function's only argument, or its arguments by name.", metavar='single|named|none', shown_default='inferred'),
     Option(name='cache_ms', type='duration', max=31622400000, level=8, help='Reuse the result of a task with the same queue, type and payload if it is at most this old, and keep a new result for this long. 0 means no caching.'),
+    Option(name='debounce_ms', type='duration', max=31622400000, in_workflows=False, only_with='concurrency_key', level=9, help='Quiet period before the task starts. A newer task with the same concurrency key and type replaces it meanwhile. 0 means no debounce.'),
+    Option(name='debounce_max_wait_ms', type='duration', max=31622400000, in_workflows=False, only_with='concurrency_key', level=9, help='Maximum wait of a debounced burst, from its first task. 0 means no limit.'),
 )

@@ -107,6 +107,11 @@ BUGS = {
         f"{LIFECYCLE}.creation.cancel",
         returns(None),
     ),
+    "only_the_last_task_of_a_burst_runs": (
+        "submit+debounce+crash",
+        f"{LIFECYCLE}.creation.supersede",
+        returns(None),
+    ),
     "the_sum_of_charges_is_the_amount_spent": (
         "child+budget+crash",
         f"{LIFECYCLE}.inheriting.inherited_labels",

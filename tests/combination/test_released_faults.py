@@ -21,7 +21,7 @@ FAULTS = {
     "restarted+fork": "an_answer_matches_its_order",
 }
 CONTROL = "submit+crash"
-NEWER_FEATURES = ("allowance", "approval", "inputs", "middleware", "priority")
+NEWER_FEATURES = ("allowance", "approval", "batch", "debounce", "inputs", "middleware", "priority")
 
 
 @pytest.mark.slow

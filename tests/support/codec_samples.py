@@ -85,7 +85,7 @@ from coord.core.tasks.declared import records as declared
 from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedAck
-from coord.core.tasks.mail import Restart
+from coord.core.tasks.mail import Receipt, Restart
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.commands import DeleteTopic, Publish, PutTopic
 from coord.core.topics.consuming import Acknowledge, Fetch, RedriveMessages, Subscribe, Unsubscribe
@@ -93,6 +93,7 @@ from coord.core.topics.delivery import Ack
 from coord.core.topics.records import NewMessage
 from coord.core.waits.approvals import DecideApproval, RequestApproval, WithdrawApproval
 from coord.core.waits.commands import SignalTask, WaitTask
+from coord.core.workflows.operations.control import SignalWorkflow
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow
@@ -230,6 +231,8 @@ _TXN_VALUE = KvTxn(
     [_DELETE_VALUE, KvTxn([], [_PUT_VALUE], [])],
 )
 
+_RECEIPT = Receipt("t", "i")
+_RECEIPTED: Any = {"header": HEADER, "receipt": _RECEIPT._asdict()}
 _MAIL_CALL = JournalCall("t1", 2, "k")
 _MAIL_COMMIT: Any = {"messages": [{"topic": "t"}], "acks": [CommittedAck("t", "s", 1, 2)._asdict()]}
 TOPIC_SETTINGS: Any = {
@@ -1294,6 +1297,29 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             header=HEADER, tasks=[task_pb2.TaskSpec(queue="q")], acks=_MAIL_COMMIT["acks"]
         ),
         SubmitTasks([TaskSpec("q", b"")], acks=(CommittedAck("t", "s", 1, 2),)),
+    ),
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(
+            tasks=[task_pb2.TaskSpec(queue="q", debounce_ms=1, debounce_max_wait_ms=2)],
+            **_RECEIPTED,
+        ),
+        SubmitTasks([TaskSpec("q", b"", debounce_ms=1, debounce_max_wait_ms=2)], receipt=_RECEIPT),
+    ),
+    (
+        K.SIGNAL_TASK,
+        wait_pb2.SignalRequest(task_id="t1", name="go", signal_id="one", **_RECEIPTED),
+        SignalTask("t1", "go", b"", "one", _RECEIPT),
+    ),
+    (
+        K.SIGNAL_WORKFLOW,
+        workflow_pb2.SignalWorkflowRequest(id="w", signal={"name": "s", "id": "i"}, **_RECEIPTED),
+        SignalWorkflow("w", "s", b"", "i", _RECEIPT),
+    ),
+    (
+        K.SEND_MESSAGE,
+        mailbox_pb2.SendMessageRequest(mailbox="m", **_RECEIPTED),
+        SendMessage("m", "", "", b"", receipt=_RECEIPT),
     ),
     (
         K.SUBMIT_TASKS,

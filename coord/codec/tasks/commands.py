@@ -14,7 +14,7 @@ from coord.codec.lookup import Lookup, ReplyBuilder, header_only
 from coord.codec.principal import principal_in, principal_text
 from coord.codec.row import MAX_PARTS, Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_message
-from coord.codec.tasks.specs import parent_in, spec_in
+from coord.codec.tasks.specs import parent_in, receipt_in, spec_in
 from coord.codec.tasks.traces import show_trace, trace_in
 from coord.codec.tasks.types import reading_in
 from coord.codec.workflows.definitions import commit_in
@@ -96,7 +96,15 @@ def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
     acks = tuple([CommittedAck(a.topic, a.subscription, a.offset, a.token) for a in m.acks])
     readings = tuple(map(reading_in, m.readings))
     return SubmitTasks(
-        specs, m.refuse_infeasible, m.gang, parent_in(m), m.version, traces, acks, readings
+        specs,
+        m.refuse_infeasible,
+        m.gang,
+        parent_in(m),
+        m.version,
+        traces,
+        acks,
+        readings,
+        receipt_in(m),
     )
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from coord.codec.scheduling import needs_in
 from coord.core.tasks.family import Parent
+from coord.core.tasks.mail import Receipt
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import task_pb2
 from coord.pb.workflow_pb2 import StartWorkflowRequest
@@ -26,6 +27,11 @@ def spec_in(m: task_pb2.TaskSpec) -> TaskSpec:
         else:
             setattr(spec, name, value)
     return spec
+
+
+def receipt_in(m: Any) -> Receipt | None:
+    """Return the receipt of a request, if it has one."""
+    return Receipt(m.receipt.topic, m.receipt.message_id) if m.HasField("receipt") else None
 
 
 def parent_in(m: task_pb2.SubmitRequest | StartWorkflowRequest) -> Parent | None:

@@ -10,6 +10,7 @@ from coord.codec.compressed import Compressible
 from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import entry_message, recorded_message
+from coord.codec.tasks.specs import receipt_in
 from coord.core.base.limits import LIMITS
 from coord.core.journal.approvals import APPROVALS_LEVEL
 from coord.core.journal.calls import JournalCall, Recorded
@@ -80,6 +81,7 @@ ROWS: Final = (
     row_of(
         WaitKind.SIGNAL_TASK,
         SignalTask,
+        lambda m: SignalTask(m.task_id, m.name, m.value, m.signal_id, receipt_in(m)),
         reply=Signalled,
         level=4,
         compressible=Compressible("", "value"),

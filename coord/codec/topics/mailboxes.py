@@ -8,7 +8,7 @@ from coord.codec.deployments import app_version_in
 from coord.codec.lookup import Lookup, ReplyBuilder
 from coord.codec.row import Kind, row_of
 from coord.codec.tasks.journal_entries import call_in, recorded_message
-from coord.codec.tasks.specs import spec_in
+from coord.codec.tasks.specs import receipt_in, spec_in
 from coord.core.journal.calls import Recorded
 from coord.core.mailboxes.receiving import OpenMailbox, ReceiveMessage, ReturnMessage
 from coord.core.mailboxes.sending import ReplyToRequest, SendMessage
@@ -41,6 +41,7 @@ def _send(m: pb.SendMessageRequest) -> SendMessage:
         m.expected_offset if m.HasField("expected_offset") else None,
         m.reply_within_ms,
         call_in(m),
+        receipt_in(m),
     )
 
 

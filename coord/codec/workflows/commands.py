@@ -8,7 +8,7 @@ from typing import Final
 from coord.codec.deployments import app_version_in
 from coord.codec.lookup import header_only
 from coord.codec.row import MAX_PARTS, Kind, row_of
-from coord.codec.tasks.specs import parent_in
+from coord.codec.tasks.specs import parent_in, receipt_in
 from coord.codec.tasks.traces import trace_in
 from coord.codec.workflows.definitions import (
     canonical,
@@ -81,7 +81,7 @@ def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
 
 def _signal(m: pb.SignalWorkflowRequest) -> SignalWorkflow:
     signal = m.signal
-    return SignalWorkflow(m.id, signal.name, signal.value, signal.id)
+    return SignalWorkflow(m.id, signal.name, signal.value, signal.id, receipt_in(m))
 
 
 def _control_node(m: pb.ControlNodeRequest) -> ControlNode:

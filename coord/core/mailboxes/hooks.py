@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.core.base.access import Thing, Verb
-from coord.core.base.bounds import check_items, validate_name
+from coord.core.base.bounds import check_items, invalid, validate_name
 from coord.core.base.context import Context
 from coord.core.base.refusal import Reason, Rejected, denied, refuse
 from coord.core.base.sentences import Values
@@ -13,11 +13,13 @@ from coord.core.mailboxes.state import MailboxTables
 from coord.core.mailboxes.storing import check_messages, store_messages
 from coord.core.mailboxes.turns import count_scan
 from coord.core.tasks.flows import Commit, CommittedAck
-from coord.core.tasks.mail import RECOVERY_LEVEL, Restart, served_mailbox
+from coord.core.tasks.mail import RECOVERY_LEVEL, Receipt, Restart, served_mailbox
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import COMPLETED
 from coord.core.topics.delivery import Ack, settle
-from coord.core.topics.publishing import validate_message
+from coord.core.topics.errors import id_conflict, topic_not_found
+from coord.core.topics.publishing import check_publish, publish, validate_message
+from coord.core.topics.records import NewMessage
 
 
 class Hooks:
@@ -55,6 +57,30 @@ class Hooks:
             assert subscription is not None
             settle(ctx, topics, subscription, [Ack(ack.offset, ack.token)])
         store_messages(ctx, self._tables, commit.messages)
+
+    def check_receipt(self, ctx: Context, receipt: Receipt) -> Rejected | None:
+        name, message_id = receipt.topic, receipt.message_id
+        refused = (
+            validate_name("receipt.topic", name)
+            or validate_name("receipt.message_id", message_id)
+            or _check_right(ctx, Verb.SUBMIT, name)
+        )
+        if refused is not None:
+            return refused
+        topics = self._tables.topics
+        topic = topics.topics.get(ctx.name(name))
+        if topic is None:
+            return topic_not_found(name)
+        known = topics.known_ids.get((topic.id, message_id))
+        if known is not None and known.expires_at_ms > ctx.now_ms:
+            return id_conflict(name, message_id)
+        if not topic.settings.dedupe_ms or topic.settings.reject_when_full:
+            why = "a topic for receipts needs dedupe_ms, and cannot have reject_when_full"
+            return invalid("receipt.topic", why)
+        return check_publish(ctx, topics, [NewMessage(name, b"", "", message_id)])
+
+    def store_receipt(self, ctx: Context, receipt: Receipt) -> None:
+        publish(ctx, self._tables.topics, [NewMessage(receipt.topic, b"", "", receipt.message_id)])
 
     def restart(self, ctx: Context, task: Task, lease: Lease, restart: Restart) -> Rejected | None:
         refused = restart_task(ctx, self._tables.journals, task, lease, restart)

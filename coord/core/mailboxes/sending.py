@@ -33,7 +33,8 @@ from coord.core.mailboxes.state import (
 from coord.core.mailboxes.storing import check_messages, store_messages, validate_mailbox
 from coord.core.state import State
 from coord.core.tasks.lifecycle.hedges import is_hedged
-from coord.core.tasks.mail import RECOVERY_LEVEL
+from coord.core.tasks.mail import RECOVERY_LEVEL, Receipt
+from coord.core.tasks.receipts import RECEIPT_TRIM, with_receipt
 from coord.core.tasks.records import Task
 from coord.core.topics.errors import id_conflict
 from coord.core.topics.publishing import REQUEST_ID, publish_cost, validate_message
@@ -91,6 +92,7 @@ class SendMessage:
     expected_offset: int | None = None
     reply_within_ms: int = 0
     call: JournalCall | None = None
+    receipt: Receipt | None = None  # from level 9 on
 
 
 class Sent(NamedTuple):
@@ -202,13 +204,14 @@ def _store_request(
 
 SEND: Final = CommandSpec(
     SendMessage,
-    _send,
+    with_receipt(_send, lambda tables: tables.tasks.mail),
     access=Access("coord.v1.Mailboxes/Send", (Need(Verb.SUBMIT, Thing.TOPIC, _sent_to),), _target),
     validate=_validate_send,
     settle=settle,
     cost=_send_cost,
     grows=always,
     continues=_is_under_way,
+    trims=(RECEIPT_TRIM,),
 )
 
 

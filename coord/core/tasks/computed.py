@@ -30,6 +30,8 @@ def with_values(spec: TaskSpec, values: Values) -> TaskSpec:
             concurrency_limit=(needs.concurrency_limit or 1) if key else 0,
             concurrency_strategy=needs.concurrency_strategy if key else 0,
         )
+        if spec.debounce_ms and not key:
+            spec = replace(spec, debounce_ms=0, debounce_max_wait_ms=0)
     if AFFINITY in values:
         key = values[AFFINITY]
         wait_ms = (needs.affinity_wait_ms or DEFAULT_WAIT_MS) if key else 0

@@ -225,6 +225,15 @@ def _without_options(clear: ClearOptions, command: Any) -> None:
         clear(spec)
 
 
+def _without_debounce(command: Any) -> None:
+    if command.task is not None:
+        command.task = replace(command.task, debounce_ms=0, debounce_max_wait_ms=0)
+
+
+DEBOUNCE_TRIM: Final = Trim(9, _without_debounce, optional=True)
+"""For schedules and agents, which store the options of a task but never debounce it."""
+
+
 def _without_refusing(command: Any) -> None:
     command.refuse_infeasible = False
 

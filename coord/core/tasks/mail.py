@@ -46,6 +46,13 @@ class Restart(NamedTuple):
     fairness_key: str = ""
 
 
+class Receipt(NamedTuple):
+    """See `coord.core.tasks.receipts`."""
+
+    topic: str
+    message_id: str
+
+
 class MailHooks(Protocol):
     """What the domain of mailboxes does for that of tasks."""
 
@@ -55,6 +62,14 @@ class MailHooks(Protocol):
 
     def commit(self, ctx: Context, commit: Commit) -> None:
         """Publish and acknowledge what was checked."""
+        ...
+
+    def check_receipt(self, ctx: Context, receipt: Receipt) -> Rejected | None:
+        """Return the refusal for a receipt that exists or cannot be stored, or None."""
+        ...
+
+    def store_receipt(self, ctx: Context, receipt: Receipt) -> None:
+        """Store a receipt that was checked."""
         ...
 
     def restart(self, ctx: Context, task: Task, lease: Lease, restart: Restart) -> Rejected | None:

@@ -175,6 +175,8 @@ def spec_of(task: Task) -> TaskSpec:
     )
     spec.deadline_ms, spec.weight, spec.size = task.hints or NO_HINTS
     copy_options(task.options, spec)
+    if spec.debounce_ms:  # it was not submitted with this delay
+        spec.delay_ms = 0
     spec.retention_ms = spec.retention_ms or kept_ms(task)
     return spec
 

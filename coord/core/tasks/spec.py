@@ -61,6 +61,8 @@ class TaskSpec:
     size: int = 0
     payload_form: int = field(default=0, compare=False, hash=False)
     cache_ms: int = 0
+    debounce_ms: int = 0
+    debounce_max_wait_ms: int = 0
 
 
 class StoredOptions(NamedTuple):
@@ -82,6 +84,8 @@ class StoredOptions(NamedTuple):
     on_exhausted: int = 0
     payload_form: int = 0
     cache_ms: int = 0
+    debounce_ms: int = 0
+    debounce_max_wait_ms: int = 0
 
 
 def sets_stored_options(spec: TaskSpec) -> bool:
@@ -103,6 +107,8 @@ def sets_stored_options(spec: TaskSpec) -> bool:
         or spec.on_exhausted
         or spec.payload_form
         or spec.cache_ms
+        or spec.debounce_ms
+        or spec.debounce_max_wait_ms
     )
 
 
@@ -125,6 +131,8 @@ def stored_options(spec: TaskSpec) -> StoredOptions:
         spec.on_exhausted,
         spec.payload_form,
         spec.cache_ms,
+        spec.debounce_ms,
+        spec.debounce_max_wait_ms,
     )
 
 
@@ -146,6 +154,8 @@ def copy_options(options: StoredOptions, spec: TaskSpec) -> None:
     spec.on_exhausted = options.on_exhausted
     spec.payload_form = options.payload_form
     spec.cache_ms = options.cache_ms
+    spec.debounce_ms = options.debounce_ms
+    spec.debounce_max_wait_ms = options.debounce_max_wait_ms
 
 
 def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
@@ -214,6 +224,10 @@ def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
         return invalid("on_exhausted", "on_exhausted must be one of DEAD, PAUSE, ASK")
     if spec.cache_ms and not 0 <= spec.cache_ms <= 31_622_400_000:
         return out_of_range("cache_ms", spec.cache_ms, 0, 31_622_400_000)
+    if spec.debounce_ms and not 0 <= spec.debounce_ms <= 31_622_400_000:
+        return out_of_range("debounce_ms", spec.debounce_ms, 0, 31_622_400_000)
+    if spec.debounce_max_wait_ms and not 0 <= spec.debounce_max_wait_ms <= 31_622_400_000:
+        return out_of_range("debounce_max_wait_ms", spec.debounce_max_wait_ms, 0, 31_622_400_000)
     return None
 
 
@@ -235,9 +249,15 @@ def _clear_advisory_level_8(spec: TaskSpec) -> None:
     spec.payload_form = 0
 
 
+def _clear_level_9(spec: TaskSpec) -> None:
+    spec.debounce_ms = 0
+    spec.debounce_max_wait_ms = 0
+
+
 # A feature level, the function that clears its options, and whether they are advisory.
 OPTION_LEVELS: Final = (
     (3, _clear_level_3, False),
     (8, _clear_level_8, False),
     (8, _clear_advisory_level_8, True),
+    (9, _clear_level_9, False),
 )

@@ -104,6 +104,8 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
         lease.charged = ranks.take(queue, task, gates)
     if task.token and task.last_attempt is None and ctx.level >= HANDOVER_LEVEL:
         task.last_attempt = UNKNOWN_ATTEMPT
+    if task.needs is not None and _is_in_burst(task):
+        queue.keyed.leave_burst(task.type, task.needs, task.serial)
     token = ctx.next_revision()
     task.state = CLAIMED
     task.token = task.mod_revision = token
@@ -149,6 +151,8 @@ def relabel(ctx: Context, tables: TaskTables, task: Task, labels: dict[str, str]
 
 def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Remove a task from the index of its present state, and end its lease if it has one."""
+    if task.needs is not None and _is_in_burst(task):
+        queue.keyed.leave_burst(task.type, task.needs, task.serial)
     now_in = task.state
     if now_in is CLAIMED:
         _leave_holder(ctx, tables, queue, task)
@@ -274,6 +278,12 @@ def enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
     queue.keyed.enter(task.type, needs, task.serial, runs=keeps or task.state is CLAIMED)
     if keeps:
         admission.hold_key(queue.ready, needs)
+    if _is_in_burst(task):
+        queue.keyed.enter_burst(task.type, needs, task.serial)
+
+
+def _is_in_burst(task: Task) -> bool:
+    return task.options.debounce_ms != 0 and not task.token and not task.finished
 
 
 def keeps_key(task: Task) -> bool:

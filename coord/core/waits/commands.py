@@ -55,7 +55,8 @@ from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
-from coord.core.tasks.mail import RESTARTED, mailbox_in
+from coord.core.tasks.mail import RESTARTED, Receipt, mailbox_in
+from coord.core.tasks.receipts import RECEIPT_TRIM, with_receipt
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import approvals, errors, legacy
@@ -253,6 +254,7 @@ class SignalTask:
     name: str
     value: Value
     signal_id: str
+    receipt: Receipt | None = None  # from level 9 on
 
 
 class Signalled(NamedTuple):
@@ -329,7 +331,7 @@ def _wake(ctx: Context, tables: JournalTables, task: Task, wait: Wait, command: 
 
 SIGNAL: Final = CommandSpec(
     SignalTask,
-    _signal,
+    with_receipt(_signal, lambda tables: tables.journals.tasks.mail),
     access=Access("coord.v1.Waits/Signal", SUBMITS, task_id_in),
     validate=_validate_signal,
     settle=_settle,
@@ -337,7 +339,7 @@ SIGNAL: Final = CommandSpec(
     grows=always,
     continues=under_way,
     legacy_digest=legacy.signal_digest,
-    trims=(compression_trim("", "value"),),
+    trims=(RECEIPT_TRIM, compression_trim("", "value")),
 )
 
 WAITS: Final = Domain(

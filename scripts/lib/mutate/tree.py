@@ -15,7 +15,9 @@ _PACKAGES = ("agentnode", "bench", "chaos", "coord", "examples", "scripts", "tes
 _FOLDERS = (*_PACKAGES, "deploy", "docs", "proto")
 _FILES = ("pyproject.toml", "setup.py")
 # A compiled core would hide the mutated sources.
-_LEFT_OUT = shutil.ignore_patterns("__pycache__", "*.so", ".hypothesis", ".pytest_cache")
+_LEFT_OUT = shutil.ignore_patterns(
+    "__pycache__", "*.so", ".hypothesis", ".pytest_cache", "node_modules"
+)
 
 
 class Tree:

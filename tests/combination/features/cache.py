@@ -10,7 +10,10 @@ class Cache(Feature):
     orders = ((45, "bob", "tea"), (58, "bob", "tea"))  # a hit, whatever the event has done
     disabled_by = {
         "approval": "each run needs its own decision",
-        **dict.fromkeys(("board", "commit", "request", "send"), "a hit would omit the write"),
+        **dict.fromkeys(
+            ("batch", "board", "commit", "request", "send"), "a hit would omit the write"
+        ),
+        "debounce": "a delayed task always runs",
         "restarted": "the result belongs to other arguments",
         "forked": "a fork always runs",
         "retried": "a retried task always runs",

@@ -1,5 +1,6 @@
 """A concurrency key for each tenant."""
 
+import agentnode
 from agentnode import Concurrency, key
 from tests.combination.parts import Feature
 
@@ -27,3 +28,19 @@ class Supersede(Key):
     name = "supersede"
     strategy = "cancel_oldest"
     impossible = dict.fromkeys(("key", "ordered"), "a task has one strategy")
+
+
+class Debounced(Feature):
+    name = "debounce"
+    orders = ((0.9, "ann", "oat"),)
+    impossible = dict.fromkeys(
+        ("key", "ordered", "supersede", "hedge", "mailbox"), "it is an ordered key"
+    )
+    disabled_by = dict.fromkeys(("child", "node", "schedule", "forked"), "only submits form bursts")
+
+    @property
+    def options(self):  # older releases also import this module
+        return {"debounce": agentnode.Debounce(key("order.tenant"), quiet_ms=20_000)}
+
+    async def took_effect(self):
+        return any("superseded" in task.last_error for task in self.trial.work)

@@ -46,6 +46,32 @@ class Request(Feature):
         return any(run.answer and run.answer.notes["echo"] for run in self.trial.runs)
 
 
+class Batch(Feature):
+    """An agent joins the two halves of the first draft."""
+
+    name = "batch"
+    impossible = {"hedge": "a hedged task may not receive"}
+
+    def declare(self, program):
+        @program.agent.mailbox("join")
+        async def join(ctx: Context, start: str = "") -> None:
+            for message in await ctx.receive_batch(quiet_ms=2_000, returns=str):
+                if message.request_id:
+                    await ctx.reply(message, start + message.value)
+                else:
+                    start = message.value
+            ctx.restart(start)
+
+    async def between_calls(self, ctx, program, answer):
+        (draft,) = answer.drafts
+        mailbox = f"join/{draft}"
+        await ctx.send(mailbox, draft[:2])
+        answer.notes["batch"] = await ctx.request(mailbox, draft[2:], timeout_ms=days(1))
+
+    async def took_effect(self):
+        return any(run.answer and run.answer.notes["batch"] for run in self.trial.runs)
+
+
 class Commit(Feature):
     """Publishes a receipt together with the result."""
 

@@ -1,6 +1,6 @@
 """Laws about what may run at the same time, and in which order."""
 
-from itertools import combinations
+from itertools import combinations, pairwise
 
 from coord.client import TaskState
 
@@ -26,7 +26,7 @@ def _completed_before(trial):
 
 
 async def a_key_has_no_more_holders_than_its_limit(trial):
-    if trial.has("key", "ordered", "supersede", "slots"):
+    if trial.has("key", "ordered", "supersede", "debounce", "slots"):
         for overlap in _overlaps(trial, lambda call: call.order.tenant, trial.origin.holders):
             yield overlap
 
@@ -56,3 +56,11 @@ async def a_new_task_supersedes_the_oldest(trial):
                 for one in trial.work
             ):
                 yield f"{older.task_id} completed although {newer.task_id} superseded it"
+
+
+async def only_the_last_task_of_a_burst_runs(trial):
+    for tasks in trial.work_by_tenant() if trial.has("debounce") else ():
+        for older, newer in pairwise(one for one in tasks if one.spec.debounce_ms):
+            is_burst = newer.submitted_unix_ms - older.submitted_unix_ms < older.spec.debounce_ms
+            if older.attempt and (is_burst or "superseded" in older.last_error):
+                yield f"{older.task_id} started, although {newer.task_id} replaces it"

@@ -4,7 +4,7 @@ from coord.client import TaskState
 
 
 def _was_superseded(trial, run):
-    if not trial.has("supersede") or not run.work:
+    if not trial.has("supersede", "debounce") or not run.work:
         return False
     last = run.work[-1]
     return last.state is TaskState.CANCELLED and any(
@@ -41,7 +41,7 @@ async def no_value_crosses_to_another_run(trial):
                 yield f"{run} has {call.text} of {author}"
         if "ticket" in notes and notes["ticket"] != run.lineage[-1].ticket:
             yield f"{run} has read the board of {notes['ticket']}"
-        for name in "echo", "approval":
+        for name in "echo", "batch", "approval":
             if notes.get(name, drafts[0]) != drafts[0]:
                 yield f"{run} got the {name} of {notes[name]}"
         if "scan" in notes and notes["scan"] != await trial.features["large"].scan(drafts[0]):

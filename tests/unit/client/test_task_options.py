@@ -58,6 +58,8 @@ ALL: dict[str, Any] = {
     "affinity_wait_ms": 16,
     "payload_form": 2,
     "cache_ms": 17,
+    "debounce_ms": 18,
+    "debounce_max_wait_ms": 19,
 }
 # How those options are written on the command line that are not `--name value`.
 WRITTEN = {

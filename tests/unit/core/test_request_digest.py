@@ -42,7 +42,7 @@ from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
-from coord.core.tasks.mail import Restart
+from coord.core.tasks.mail import Receipt, Restart
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.consuming import Fetch
 from coord.core.workflows.operations.definitions import PutDefinition
@@ -60,6 +60,7 @@ GIVEN: dict[str, Any] = {
     "expected_version": 7,
     "call": JournalCall("t1", 2, "c"),
     "charge": 1,
+    "receipt": Receipt("t", "m"),
     "retries_per_minute": 0,
     "checkpoint": b"",
     "progress_permille": 0,

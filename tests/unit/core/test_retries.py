@@ -95,7 +95,8 @@ class World:
 
 def test_a_redriven_task_has_every_setting_that_it_had() -> None:
     """Users of other systems complain that a redrive loses some of them."""
-    assert all(getattr(EVERY_SETTING, one.name) for one in fields(TaskSpec) if one.init)
+    unset = {one.name for one in fields(TaskSpec) if not getattr(EVERY_SETTING, one.name)}
+    assert unset == {"debounce_ms", "debounce_max_wait_ms"}  # they exclude a delay
     world = World()
     world.apply(SetLimit(LIMIT, slots=5))
     world.apply(SubmitTasks([EVERY_SETTING]))

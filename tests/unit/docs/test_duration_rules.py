@@ -61,7 +61,8 @@ def is_duration(name: str) -> bool:
 
 
 def admits_timedelta(annotation: str) -> bool:
-    return "Duration" in annotation or "timedelta" in annotation
+    """The fields of `Debounce` are checked with that class."""
+    return any(kind in annotation for kind in ("Duration", "timedelta", "Debounce"))
 
 
 def numbers_only(parameters: dict[str, str]) -> list[str]:

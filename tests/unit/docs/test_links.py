@@ -17,7 +17,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
 DOCS = ROOT / "docs"
-NOT_SOURCES = {"__pycache__", "build", "dist", "out", "site"}
+NOT_SOURCES = {"__pycache__", "build", "dist", "node_modules", "out", "site"}
 FENCE = re.compile(r"^ *(`{3,}).*?^ *\1 *$", re.M | re.S)
 CODE = re.compile(r"`[^`\n]*`|^ {4,}[^\n\[]*$", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)[^)]*\)|^\[[^\]\n]+\]: +(\S+)", re.M)

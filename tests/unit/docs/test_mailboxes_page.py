@@ -49,3 +49,11 @@ async def test_a_failed_message_is_redriven(cluster: LocalCluster) -> None:
     reply = await client.mailboxes.request("cart/ann", "tea")
     assert reply.json() == ["tea", "milk", "jam", "tea"]
     assert "1 dead letter discarded" in await run("coord mailbox discard cart/ann --all")
+
+
+async def test_a_burst_gets_one_answer() -> None:
+    async with LocalCluster() as cluster:
+        cluster.work(Page("guides/mailboxes.md").module().agent)
+        await cluster.client.mailboxes.send("assistant/ann", "where is")
+        reply = await cluster.client.mailboxes.request("assistant/ann", "my tea?")
+        assert reply.json() == "You asked: where is my tea?"

@@ -38,7 +38,9 @@ from coord.core.tasks.lifecycle.ending import cancel, unblock_key
 from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.lifecycle.inheriting import origin_of_child
 from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
+from coord.core.tasks.mail import Receipt
 from coord.core.tasks.queues.turns import blocks_key
+from coord.core.tasks.receipts import RECEIPT_TRIM, with_receipt
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.tasks.states import CANCELLED, DEAD
@@ -56,6 +58,7 @@ _AFFINITY_US: Final = 12
 _STRATEGY_US: Final = 20
 _CACHE_US: Final = 20
 _CANCEL_US: Final = 15
+_DEBOUNCE_US: Final = 40
 _ACK_US: Final = 20
 _LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
 
@@ -75,6 +78,7 @@ class SubmitTasks:
     traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
     acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace; from level 9 on
     readings: tuple[PayloadReading, ...] = field(hash=False, default=())  # added by the leader
+    receipt: Receipt | None = None  # from level 9 on
 
 
 def _submitted_queues(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:
@@ -145,6 +149,7 @@ def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     which may cancel other tasks."""
     affinity = count = waiting = limited = 0
     cached = sum([_CACHE_US for spec in command.tasks if spec.cache_ms])
+    debounced = sum([_DEBOUNCE_US for spec in command.tasks if spec.debounce_ms])
     has_keys = len(state.parts["scheduling"].keyed) > 0
     for spec in command.tasks:
         needs = spec.needs
@@ -157,7 +162,7 @@ def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
             if queue is not None:
                 waiting += len(queue.keyed.waiting.get(needs.concurrency_key, ()))
     strategies = count * _STRATEGY_US + min(waiting, MAX_REPLACED) * _CANCEL_US
-    return affinity * _AFFINITY_US + strategies + limited * LIMIT_KEY_US + cached
+    return affinity * _AFFINITY_US + strategies + limited * LIMIT_KEY_US + cached + debounced
 
 
 def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> None:
@@ -245,7 +250,7 @@ def _continues(state: State, namespace: str, command: SubmitTasks) -> bool:
 
 SUBMIT: Final = CommandSpec(
     SubmitTasks,
-    _submit,
+    with_receipt(_submit, lambda tables: tables.mail),
     access=Access(
         "coord.v1.Tasks/Submit",
         (
@@ -260,7 +265,7 @@ SUBMIT: Final = CommandSpec(
     grows=always,
     continues=_continues,
     legacy_digest=legacy.submit_digest,
-    trims=(*legacy.SUBMIT_TRIMS, compression_trim("tasks", "payload")),
+    trims=(*legacy.SUBMIT_TRIMS, RECEIPT_TRIM, compression_trim("tasks", "payload")),
 )
 
 

@@ -3,7 +3,7 @@
 1. They get their declared options, and then inherit the labels and the tenant of their origin.
 2. Quotas, bounds and the overlap policy are checked, for the batch as a whole.
 3. Each gets its version and trace, and is created (`coord.core.tasks.lifecycle.creation`).
-4. The strategy of its concurrency key is applied, and only then the cache is tried."""
+4. Its debounce and the strategy of its key are applied, and only then the cache is tried."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.declared.options import with_declared
 from coord.core.tasks.declared.records import PayloadReading
 from coord.core.tasks.lifecycle.creation import create_task, queue_for_edit, replaced_by_each
+from coord.core.tasks.lifecycle.debouncing import check_debounce
 from coord.core.tasks.lifecycle.inheriting import inherit, note_inherited, with_tenant
 from coord.core.tasks.lifecycle.origins import (
     CACHE,
@@ -29,6 +30,7 @@ from coord.core.tasks.lifecycle.origins import (
     QUOTA,
     Origin,
     applies,
+    is_debounced,
 )
 from coord.core.tasks.lifecycle.readmitting import exclusive_run
 from coord.core.tasks.overlap import scheduled_run
@@ -135,6 +137,8 @@ def admit_checked(
 def _as_admitted(tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin) -> TaskSpec:
     if spec.cache_ms and not applies(CACHE, origin):
         spec = replace(spec, cache_ms=0)
+    if (spec.debounce_ms or spec.debounce_max_wait_ms) and not is_debounced(origin):
+        spec = replace(spec, debounce_ms=0, debounce_max_wait_ms=0)
     return inherit(tables, namespace, spec, origin)
 
 
@@ -150,6 +154,9 @@ def _check(
 ) -> Rejected | Digests:
     """Return why a batch is refused, or the digests of its new tasks that have a key. Digests cover
     what was `given`, so that a repeated submit matches whatever it would inherit."""
+    for spec in specs:
+        if (spec.debounce_ms or spec.debounce_max_wait_ms) and (invalid := check_debounce(spec)):
+            return invalid
     checked = check_submit(ctx, tables, specs, given, refuse_infeasible)
     if isinstance(checked, Rejected):
         return checked

@@ -19,6 +19,7 @@ from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.cache.hits import look_up, offer
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.lifecycle.debouncing import join_burst, supersede
 from coord.core.tasks.lifecycle.ending import cancel, enter_finished, lose_hedge
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, SINGLE_FLIGHT, Kind, Origin, applies
@@ -101,7 +102,8 @@ def create_task(
     queue.submitted_total += 1
     if spec.idempotency_key:
         queue.known_keys.put(spec.idempotency_key, serial)
-    ready_at_ms = now_ms + options.delay_ms
+    older = join_burst(ctx, tables, queue, task, replaced) if options.debounce_ms else None
+    ready_at_ms = now_ms + task.options.delay_ms
     is_copy = origin is not None and origin.kind is Kind.HEDGE and ctx.level >= LIFECYCLE_LEVEL
     if is_copy and not is_ordered(task) and (winner := winner_over(tables, task)):
         wait_or_ready(ctx, tables, queue, task, ready_at_ms)
@@ -111,10 +113,10 @@ def create_task(
         return serial
     if needs is not None and needs.concurrency_strategy:
         _enter_by_strategy(ctx, tables, queue, task, needs, ready_at_ms, replaced)
-        if task.cache_key and ctx.level >= LIFECYCLE_LEVEL:
-            offer(ctx, tables, serial)
     else:
         wait_or_ready(ctx, tables, queue, task, ready_at_ms)
+    if older:
+        supersede(ctx, tables, queue, older, serial)
     if ctx.level:
         drop_surplus(ctx, tables, queue)
     return serial
@@ -180,3 +182,5 @@ def _enter_by_strategy(
         old = tables.tasks.edit(serial)
         note_cause(ctx, old, Cause.MADE_WAY, task.serial)
         cancel(ctx, tables, queue, old)
+    if task.cache_key and ctx.level >= LIFECYCLE_LEVEL:
+        offer(ctx, tables, task.serial)

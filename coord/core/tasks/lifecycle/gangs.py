@@ -28,6 +28,8 @@ def validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
                 return invalid(f"tasks[{position}].{name}", f"tasks[{position}].{name}: {why}")
     if first.cache_ms:
         return invalid("gang", "tasks of a gang start together, so they cannot have cache_ms")
+    if first.debounce_ms:
+        return invalid("gang", "tasks of a gang start together, so they cannot have debounce_ms")
     needs = first.needs
     if needs is not None and needs.affinity_key:
         return invalid("gang", "tasks of a gang begin on any workers, so they have no affinity_key")

@@ -83,6 +83,12 @@ class Origin(NamedTuple):
     flow: FlowPlace | None = None
 
 
+def is_debounced(origin: Origin) -> bool:
+    """Return whether debounce applies. Only submits form bursts: any other task has a caller, a
+    workflow, a schedule or an operator that expects this very task to run."""
+    return origin.kind is Kind.SUBMIT or (origin.link is not None and not origin.link.called)
+
+
 def applies(rule: str, origin: Origin | None) -> bool:
     """Return whether a rule applies to an origin. None is a plain submit."""
     return rule not in EXEMPTIONS[Kind.SUBMIT if origin is None else origin.kind]

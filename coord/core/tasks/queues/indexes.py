@@ -21,7 +21,7 @@ class KeyedTasks:
     """The unfinished tasks that have needs: their number by kind, and the serials of those with a
     concurrency key, which either run or wait for a worker, a retry or their start time."""
 
-    __slots__ = ("kinds", "lines", "running", "waiting")
+    __slots__ = ("bursts", "kinds", "lines", "running", "waiting")
 
     def __init__(self) -> None:
         # The scheduling classes that claims may have to look at one by one, now or later.
@@ -29,6 +29,15 @@ class KeyedTasks:
         self.running: dict[str, Serials] = {}
         self.waiting: dict[str, Serials] = {}
         self.lines: Lines[tuple[str, int]] = Lines()  # see `coord.core.tasks.queues.turns`
+        self.bursts: dict[str, Serials] = {}  # see `coord.core.tasks.lifecycle.debouncing`
+
+    def enter_burst(self, kind: str, needs: Needs, serial: int) -> None:
+        """Add a debounced task that has never been claimed."""
+        _add(self.bursts, burst_name(kind, needs), serial)
+
+    def leave_burst(self, kind: str, needs: Needs, serial: int) -> None:
+        """Remove such a task."""
+        _remove(self.bursts, burst_name(kind, needs), serial)
 
     def count(self, key: str) -> int:
         """Return the number of unfinished tasks with a key."""
@@ -70,6 +79,11 @@ class KeyedTasks:
             del self.kinds[at]
         if needs.concurrency_key:
             _remove(self.running if runs else self.waiting, needs.concurrency_key, serial)
+
+
+def burst_name(kind: str, needs: Needs) -> str:
+    """Return the name of a debounced task's burst. No name contains a zero byte."""
+    return "\0".join([kind, needs.fairness_key, needs.concurrency_key])
 
 
 def _add(index: dict[str, Serials], key: str, serial: int) -> None:

@@ -22,6 +22,8 @@ from coord.core.domain import CommandSpec, always, under_way
 from coord.core.state import State
 from coord.core.tasks.flows import MAP_ITEM_US, CommittedItem
 from coord.core.tasks.lifecycle.readmitting import readmit
+from coord.core.tasks.mail import Receipt
+from coord.core.tasks.receipts import RECEIPT_TRIM, with_receipt
 from coord.core.tasks.states import DEAD
 from coord.core.workflows import legacy
 from coord.core.workflows.definitions.model import Approval
@@ -81,6 +83,7 @@ class SignalWorkflow:
     name: str
     value: bytes
     signal_id: str
+    receipt: Receipt | None = None  # from level 9 on
 
 
 class WorkflowSignalled(NamedTuple):
@@ -118,7 +121,7 @@ def _signal(
 
 SIGNAL: Final = CommandSpec(
     SignalWorkflow,
-    _signal,
+    with_receipt(_signal, lambda tables: tables.tasks.mail),
     access=Access(
         f"{SERVICE}/Signal", (Need(Verb.START, Thing.WORKFLOW, named_workflow),), id_subject
     ),
@@ -127,6 +130,7 @@ SIGNAL: Final = CommandSpec(
     grows=always,
     continues=under_way,
     legacy_digest=legacy.signal_digest,
+    trims=(RECEIPT_TRIM,),
 )
 
 

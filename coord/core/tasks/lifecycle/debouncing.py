@@ -1,0 +1,66 @@
+"""Debounce: a new task waits for a quiet period, and supersedes those of its burst that still wait.
+
+A *burst* is the unclaimed, debounced tasks with one concurrency key, type and tenant. A task stores
+what is left of the burst's maximum wait, so its successor needs no other state."""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from coord.core.base.bounds import invalid
+from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected
+from coord.core.scheduling.needs import Strategy
+from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.lifecycle.ending import cancel
+from coord.core.tasks.queues.indexes import burst_name
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.records import Task
+from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.tables import TaskTables
+
+
+def check_debounce(spec: TaskSpec) -> Rejected | None:
+    """Return why a task with a debounce option is invalid, or None."""
+    needs = spec.needs
+    if not spec.debounce_ms:
+        return invalid("debounce_ms", "debounce_max_wait_ms needs debounce_ms, the quiet period")
+    if needs is None or not needs.concurrency_key:
+        why = "needs a concurrency_key, which identifies the burst"
+    elif spec.delay_ms or spec.not_before_unix_ms:
+        why = "decides when the task starts: remove delay_ms and not_before_unix_ms"
+    elif needs.concurrency_strategy == Strategy.CANCEL_NEWEST:
+        why = "keeps the newest task: use another concurrency strategy than cancel_newest"
+    else:
+        return None
+    return invalid("debounce_ms", f"debounce_ms {why}")
+
+
+def join_burst(
+    ctx: Context, tables: TaskTables, queue: Queue, task: Task, at_most: int
+) -> list[int]:
+    """Set the delay of a new task, and return the tasks that it supersedes. The first one that is
+    due stays, or steady submits would keep sending the work to the back of a busy queue."""
+    assert task.needs is not None
+    burst = queue.keyed.bursts.get(burst_name(task.type, task.needs), ())
+    older = list(islice(burst, at_most + 1))
+    if older and tables.tasks[older[0]].ready_at_ms <= ctx.now_ms:
+        del older[0]
+    quiet_ms, left_ms = task.options.debounce_ms, task.options.debounce_max_wait_ms
+    for serial in older:
+        old = tables.tasks[serial]
+        if old.options.debounce_max_wait_ms:
+            rest_ms = max(1, old.submitted_ms + old.options.debounce_max_wait_ms - ctx.now_ms)
+            left_ms = min(left_ms or rest_ms, rest_ms)
+    delay_ms = min(quiet_ms, left_ms or quiet_ms)
+    task.options = task.options._replace(delay_ms=delay_ms, debounce_max_wait_ms=left_ms)
+    return older
+
+
+def supersede(ctx: Context, tables: TaskTables, queue: Queue, older: list[int], by: int) -> None:
+    """Cancel the tasks that `join_burst` has returned, unless the key's strategy already has."""
+    for serial in older:
+        if not tables.tasks[serial].finished:
+            old = tables.tasks.edit(serial)
+            note_cause(ctx, old, Cause.MADE_WAY, by)
+            cancel(ctx, tables, queue, old)

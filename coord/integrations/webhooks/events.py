@@ -1,0 +1,74 @@
+"""The event in a request whose signature is valid."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import parse_qsl
+
+from coord.integrations.webhooks.errors import RejectedError
+
+
+@dataclass(frozen=True)
+class Event:
+    """A verified delivery. `id` stays the same in a redelivery. `type` is the provider's name for
+    the event, or empty. `data` is the parsed body, and `body` the raw one."""
+
+    id: str
+    type: str
+    data: Any = field(repr=False)
+    headers: Mapping[str, str] = field(repr=False)
+    body: bytes = field(repr=False)
+
+
+def read_event(provider: str, headers: Mapping[str, str], body: bytes) -> tuple[Event, bytes]:
+    """Return the event of a request, and its data as JSON. Raises RejectedError."""
+    try:
+        payload = _json_in(provider, headers, body)
+        data = json.loads(payload.decode())
+    except (ValueError, RecursionError):
+        raise RejectedError(400, "the body is not valid JSON in UTF-8") from None
+    kind = _text(data, "type")
+    if provider == "standard":
+        event_id = headers["webhook-id"]
+    elif provider == "github":
+        event_id = _required(headers.get("x-github-delivery"), "the header x-github-delivery")
+        kind = headers.get("x-github-event", "")
+    elif provider == "stripe":
+        event_id = _required(_text(data, "id"), "the field id")
+    else:  # Slack's commands and interactions have no ID, but a unique trigger in their bodies
+        event_id = _text(data, "event_id") or hashlib.sha256(body).hexdigest()
+        kind = _text(data, "event", "type") or kind or _text(data, "command")
+    return Event(event_id, kind, data, headers, body), payload
+
+
+def receipt_id(event: Event) -> str:
+    """Return the ID of an event as a valid message ID."""
+    if len(event.id) <= 200 and event.id.isascii() and event.id.isprintable():
+        return event.id
+    return hashlib.sha256(event.id.encode(errors="surrogatepass")).hexdigest()
+
+
+def _json_in(provider: str, headers: Mapping[str, str], body: bytes) -> bytes:
+    """GitHub and Slack also send forms. curl labels JSON as one by default."""
+    is_form = "x-www-form-urlencoded" in headers.get("content-type", "").lower()
+    if not is_form or provider not in ("github", "slack") or body.lstrip()[:1] in b"{[":
+        return body
+    pairs = parse_qsl(body.decode(), keep_blank_values=True, strict_parsing=True, errors="strict")
+    form = dict(pairs)
+    return (form["payload"] if "payload" in form else json.dumps(form)).encode()
+
+
+def _text(data: Any, *path: str) -> str:
+    for name in path:
+        data = data.get(name) if isinstance(data, dict) else None
+    return data if isinstance(data, str) else ""
+
+
+def _required(event_id: str | None, where: str) -> str:
+    if not event_id:
+        raise RejectedError(400, f"{where} is missing, so a redelivery could not be recognized")
+    return event_id

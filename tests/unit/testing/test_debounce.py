@@ -1,0 +1,187 @@
+"""The task option `debounce=`."""
+
+import asyncio
+import json
+from datetime import timedelta
+
+import pytest
+
+from agentnode import Agent, Concurrency, Context, Debounce, Node, TaskFailedError, key
+from coord.client import Client, CoordError, InvalidArgumentError, TaskState
+from coord.testing import LocalCluster
+from tests.support.blobs import checked_state
+from tests.support.rpc import local_node
+from tests.support.virtual_time import on_virtual_time
+
+RULE = Debounce(key("doc"), quiet_ms=timedelta(seconds=10), max_wait_ms=30_000)
+
+
+@pytest.fixture
+async def cluster():
+    async with LocalCluster() as running:
+        yield running
+        assert not any(queue.keyed.bursts for queue in checked_state(running).queues.values())
+
+
+def program(cluster, busy_s=0, version=""):
+    agent, runs, began = Agent(version=version), [], cluster.now
+
+    @agent.task(debounce=RULE)
+    async def index(ctx: Context, doc: str | None, edit: int) -> int:
+        await ctx.step(
+            lambda: runs.append((edit, round((cluster.now - began).total_seconds()))), key="n"
+        )
+        if busy_s:
+            await ctx.sleep(busy_s * 1_000)
+        return edit
+
+    return agent, index, runs
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+async def test_steady_submits_run_at_the_maximum_wait(cluster, by_name):
+    agent, index, runs = program(cluster)
+    cluster.work(agent)
+    await cluster.advance(0.1)
+    for edit in range(7):
+        if by_name:
+            payload = json.dumps({"doc": "a", "edit": edit}).encode()
+            await cluster.client.tasks.submit("default", payload, type="index")
+        else:
+            await index.submit("a", edit)
+        await cluster.advance(7)
+    await cluster.advance(60)
+    assert runs == [(4, 30), (6, 52)]
+
+
+async def test_a_repeated_submit_does_not_win_over_a_newer_one(cluster):
+    agent, index, runs = program(cluster)
+    cluster.work(agent)
+    first, last, again = [
+        await index.options(idempotency_key=str(n)).submit("a", n) for n in (1, 2, 1)
+    ]
+    assert again.task_id == first.task_id
+    with pytest.raises(TaskFailedError, match=f"superseded by task {last.task_id}"):
+        await first.result()
+    assert await last.result() == 2
+    await cluster.client.tasks.retry(first.task_id)
+    assert await first.result() == 1
+    assert runs == [(2, 10), (1, 10)]
+
+
+async def test_a_suspended_run_is_not_superseded_and_little_piles_up_behind_it(cluster):
+    agent, index, runs = program(cluster, busy_s=200)
+    cluster.work(agent)
+    for edit in range(8):
+        await index.submit("a", edit)
+        await cluster.advance(20)
+    await cluster.advance(600)
+    assert runs == [(0, 10), (1, 210), (7, 410)]
+
+
+async def test_keys_tenants_types_and_namespaces_have_their_own_bursts(cluster):
+    agent, index, runs = program(cluster)
+
+    @agent.task(debounce=RULE)
+    async def notify(doc: str) -> str:
+        return doc
+
+    cluster.work(agent)
+    other = await notify.submit("a")
+    await index.submit("a", 1)
+    await index.submit("b", 2)
+    await index.options(fairness_key="acme").submit("a", 3)
+    await index.submit(None, 4)
+    await cluster.advance(0.1)
+    await cluster.client.tasks.submit("default", b'{"doc": null, "edit": 5}', type="index")
+    async with Client(namespace="other") as client, agent.connect(client):
+        await (await index.submit("a", 9)).cancel()
+    await cluster.advance(20)
+    assert await other.result() == "a"
+    assert sorted(runs) == [(1, 10), (2, 10), (3, 10), (4, 0), (5, 0)]
+
+
+async def test_only_submits_form_bursts(cluster):
+    agent, index, runs = program(cluster)
+
+    @agent.task()
+    async def parent(ctx: Context) -> list[int]:
+        results = await asyncio.gather(ctx.call(index, "a", 1), ctx.call(index, "a", 2))
+        await index.submit("b", 5)
+        await index.submit("b", 6)
+        return results
+
+    @agent.workflow()
+    def flow(doc: str) -> Node[int]:
+        return index.node(doc, 3)
+
+    cluster.work(agent)
+    flows = [await flow.start("a") for _ in range(2)]
+    assert await (await parent.submit()).result() == [1, 2]
+    assert [await one.result() for one in flows] == [3, 3]
+    await cluster.advance(20)
+    assert sorted(runs) == [(1, 0), (2, 0), (3, 0), (3, 0), (6, 10)]
+
+
+async def test_a_burst_spans_a_deploy_and_can_cancel_the_running_task(cluster):
+    (old, index, before), (new, newer, after) = [program(cluster, 99, one) for one in "12"]
+    cluster.work(old)
+    cluster.work(new)
+    await index.submit("a", 1)
+    running = await newer.submit("a", 2)
+    await cluster.advance(20)
+    eager = newer.options(concurrency=Concurrency(key("doc"), strategy="cancel_oldest"))
+    await eager.submit("a", 3)
+    assert await (await eager.submit("a", 4)).result() == 4
+    assert await running.status() is TaskState.CANCELLED
+    assert sorted(before + after) == [(2, 10), (4, 30)]
+
+
+async def test_a_subscriber_debounces_by_the_key_of_its_messages(cluster):
+    agent, seen = Agent(), []
+
+    @agent.subscribe("edits", debounce_ms=5_000)
+    async def index(edit: int) -> None:
+        seen.append(edit)
+
+    cluster.work(agent)
+    for edit, doc in enumerate(["a", "a", "", ""]):
+        await cluster.client.topics.publish("edits", edit, key=doc)
+    await cluster.advance(20)
+    assert sorted(seen) == [1, 2, 3]
+
+
+async def test_contradictory_options_are_refused(cluster):
+    agent, index, _ = program(cluster)
+    for options in {"concurrency": 5}, {"concurrency": 5, "debounce": RULE}:
+        with pytest.raises(TypeError, match="also the concurrency key"):
+            index.options(**options)
+    with pytest.raises(TypeError, match="receive_batch"):
+        agent.mailbox("m", debounce=RULE)
+    with pytest.raises(ValueError, match="at least 1 ms"):
+        Debounce(key("doc"), quiet_ms=0)
+    for options in {"delay_ms": 1}, {"concurrency_strategy": "cancel_newest"}:
+        with pytest.raises(InvalidArgumentError, match="debounce_ms"):
+            await index.options(**options).submit("a", 1)
+    with pytest.raises(InvalidArgumentError, match="needs a concurrency_key"):
+        await cluster.client.tasks.submit("q", debounce_ms=1)
+    assert await (await index.options(debounce_ms=0).submit("a", 1)).status() is TaskState.READY
+
+
+@on_virtual_time
+async def test_an_older_cluster_refuses_it():
+    async with local_node(level=8) as node, Client(node.address) as client:
+        await client.cluster.raise_level(8)
+        with pytest.raises(CoordError, match="level 9"):
+            await client.tasks.submit("q", concurrency_key="k", debounce_ms=1)
+
+
+@pytest.mark.long
+async def test_a_thousand_bursts(cluster):
+    agent, index, runs = program(cluster)
+    cluster.work(agent, slots=100)
+    for edit in range(5):
+        await index.map([str(doc) for doc in range(1_000)], edit)
+        await cluster.lose_leader(1)
+    await cluster.advance(60)
+    assert [edit for edit, _ in runs] == [4] * 1_000
