@@ -17,6 +17,7 @@ from agentnode.replay.changes.dry_run import DryRun
 from agentnode.replay.changes.parking import Change
 from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
+from agentnode.replay.inputs.observed import begin_observed
 from agentnode.replay.scope import current_step
 from coord import clock
 from coord.client.journal_types import split_key
@@ -41,6 +42,16 @@ def record_model_call(ctx: BaseContext, call: dict[str, Any], requested_model: s
     note_model_call(ctx._held, call, requested_model)
     with suppress(TaskCancelledError):
         ctx._tell()
+
+
+def records_inputs(ctx: BaseContext) -> bool:
+    """Return whether this run records inputs."""
+    return ctx._run.journal.inputs.is_enabled
+
+
+def observe(ctx: BaseContext, name: str, describe: Describe) -> Callable[[Describe], None] | None:
+    """See `begin_observed`. Only for a run that `records_inputs`."""
+    return begin_observed(ctx._run, name, describe)
 
 
 def warn_once(ctx: BaseContext, subject: str, text: str) -> None:

@@ -14,6 +14,7 @@ from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
 from coord.client.journal_types import (
     HINT_MARK,
+    OBSERVED_HINT,
     PARKED_KEY,
     RESOLVED_KEY,
     UNOBSERVED_KEY,
@@ -85,6 +86,7 @@ class History:
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
         self.collected: dict[str, list[JournalEntry]] = {}  # see `agentnode.replay.batches`
         self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
+        self.observed_sizes: list[int] = []  # see `agentnode.replay.inputs.observed`
         self.patches: dict[str, bool] = {}
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
@@ -98,6 +100,9 @@ class History:
         self.begun_effects = [one for one in entries if one.state is JournalState.EFFECT_BEGUN]
         noted, late = _effects_with_notes(entries), _effects_that_ended_late(entries)
         for entry in entries:
+            if entry.hint == OBSERVED_HINT:
+                self.observed_sizes.append(entry.outcome_bytes)
+                continue
             if entry.stored_key.endswith(_INHERITED):
                 self.inherited[entry.key.split(" ")[1]] = entry.outcome
                 continue

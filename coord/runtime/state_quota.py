@@ -10,7 +10,10 @@ free space are never refused. The alarm waits for the eviction of extended runs
 (`coord.runtime.evictor`), as long as the reserve lasts.
 
 During an alarm, a cluster with several users still admits each user's share of further data, so
-that the user who filled it does not stop the others."""
+that the user who filled it does not stop the others.
+
+The inputs of steps do not count. They have an allowance beside each limit, and are dropped when
+that is used up or an alarm is raised."""
 
 from __future__ import annotations
 
@@ -41,6 +44,9 @@ _DISK_LIMIT_PERCENT: Final = 75
 _DISK_CEILING_PERCENT: Final = 90
 _DISK_CLAIMS_PERCENT: Final = 95
 _DISK_SHARES_PERCENT: Final = 97
+# Of each limit, and in addition to it.
+_INPUTS_MEMORY_PERCENT: Final = 10
+_INPUTS_DISK_PERCENT: Final = 25
 _MEASURE_EVERY_S: Final = 0.05
 # No request makes the state grow by more than this, and at most _MAX_UNSEEN requests are accepted
 # between two checks of the size.
@@ -113,6 +119,7 @@ class StateQuota:
         self._unseen_left = 0  # requests that cannot reach a limit, whatever they contain
         self._set_bytes = (0, 0)  # the cluster's own limits at the last check
         self._growth: Growth | None = None  # since the alarm was raised
+        self._input_allowance = (0, 0)  # in memory and on disk, at the last check
 
     def usage(self, state: State, members: Collection[Member]) -> tuple[Usage, Usage]:
         """Return the use of memory and of disk, and raise or clear their alarms."""
@@ -126,6 +133,10 @@ class StateQuota:
             0 if self._alarms else min(max(0, spare) // _LARGEST_STEP_BYTES, _MAX_UNSEEN)
         )
         self._set_bytes = _settings(state)
+        self._input_allowance = (
+            memory.limit_bytes * _INPUTS_MEMORY_PERCENT // 100,
+            disk.limit_bytes * _INPUTS_DISK_PERCENT // 100,
+        )
         if self._alarms or self._growth is not None:
             self._track_growth(state, memory)
         return memory, disk
@@ -165,6 +176,13 @@ class StateQuota:
             full = [one for one in full if one.exhausted]
         full = [one for one in full if not self._has_share(user, one)]
         return _exceeded(full[0], user if self._growth else "") if full else None
+
+    def admits_inputs(self, state: State, members: Collection[Member]) -> bool:
+        """Return whether there is space for more inputs of steps."""
+        if not self._unseen_left or _settings(state) != self._set_bytes:
+            self.usage(state, members)
+        used, (memory, disk) = state.task_tables.input_sizes, self._input_allowance
+        return not self._alarms and used.in_memory < memory and used.on_disk < disk
 
     def holds_claims(self, state: State, user: str = "") -> bool:
         """Return whether no task may start because the disk is about to be full. Results are never
@@ -220,11 +238,13 @@ class StateQuota:
     def _memory(self, state: State) -> Usage:
         given = quota_bytes(state.settings)
         limit = given or self._memory_bytes // _SHARE_OF_MEMORY // self._nodes_here
-        return Usage(Resource.MEMORY, state_size(state), limit, _with_reserve(limit), not given)
+        used = state_size(state) - state.task_tables.input_sizes.in_memory
+        return Usage(Resource.MEMORY, used, limit, _with_reserve(limit), not given)
 
     def _disk(self, state: State) -> Usage:
         """A limit that was set holds only as far as the disk has room for it."""
-        used, given = state.ctx.refs.size, disk_quota_bytes(state.settings)
+        used = state.ctx.refs.size - state.task_tables.input_sizes.on_disk
+        given = disk_quota_bytes(state.settings)
         limit = ceiling = _UNLIMITED
         if self._free_disk_bytes is not None:
             usable = used + self._free_disk_bytes() // self._nodes_here

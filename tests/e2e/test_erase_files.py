@@ -62,6 +62,7 @@ async def test_every_file_and_a_node_that_was_down(nodes: LocalCluster) -> None:
         for one in nodes.node_ids:
             await eventually(lambda one=one: places(nodes, one, "annika") == everywhere)
             assert places(nodes, one, "annika/zipped") == {"values"}
+            assert "values" in places(nodes, one, "annika/flow/input")
             assert not places(nodes, one, "annika/zipped", unpack=False)
         leader = await asyncio.to_thread(nodes.wait_for_leader)
         down = next(one for one in nodes.node_ids if one != leader)

@@ -14,13 +14,14 @@ from coord.client import Client, CoordError, Get, Parent, Put, TaskSpec, TaskSta
 from coord.integrations.usage import charge_usage
 from tests.support.history import finish
 
-agent = Agent(queue="people")
+agent = Agent(queue="people", record_inputs=True)
 
 
 @agent.task()
 async def note(ctx: Context, text: str) -> str:
     await ctx.board.set("note", text + "/board")
     charge_usage(ctx, None, None, model=text[:40] + "/model")
+    await ctx.step(len, text + "/input" + Random(text).randbytes(3_000).hex())
     return await ctx.step(str.strip, text + "/step")
 
 

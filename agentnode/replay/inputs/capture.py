@@ -49,12 +49,16 @@ def input_of(call: Call, setting: bool | Redact) -> dict[str, Any] | None:
     """Return the masked and redacted arguments of a call, or None if it records none. Raises
     TooLargeError, and whatever the user's function raises."""
     function = call.function
-    given = function.describe() if type(function) is _Described else _arguments(call)
-    if given is None:
-        return None
+    if type(function) is _Described:
+        return redacted(function.name, function.describe(), setting)
+    given = _arguments(call)
+    return None if given is None else redacted(call.span_name, given, setting)
+
+
+def redacted(name: str, given: Mapping[str, Any], setting: bool | Redact) -> dict[str, Any] | None:
+    """Return what to record for these arguments. Raises as `input_of` does."""
     found: dict[str, Any] | None = plain_copy(given)
     if found is not None and callable(setting):
-        name = function.name if type(function) is _Described else call.span_name
         found = plain_copy(setting(name, found))
         if not isinstance(found, dict | None):
             raise TypeError("the function in record_inputs must return a dict or None")

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import pydantic_core
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.replay.calls import Call
 from agentnode.replay.inputs.bases import Bases
-from agentnode.replay.inputs.capture import Redact, input_of
+from agentnode.replay.inputs.capture import Describe, Redact, input_of, redacted
 from agentnode.replay.inputs.plain import TooLargeError
 from coord import clock
 from coord.client.runs import inputs as forms
@@ -43,6 +43,10 @@ class Recorder:
         self._bases = Bases()
         self._inherited: Sequence[JournalEntry] = ()
 
+    @property
+    def is_enabled(self) -> bool:
+        return bool(self._setting)
+
     def inherit(self, entries: Sequence[JournalEntry]) -> None:
         """Note the entries of earlier runs. They are decoded only if a new input can use them."""
         if self._setting:
@@ -52,8 +56,15 @@ class Recorder:
         """Return the input of a call, before its function can change it. This never fails."""
         if not self._setting:
             return None
+        return self._capture(call, lambda: input_of(call, self._setting), standalone)
+
+    def capture_described(self, name: str, describe: Describe) -> Captured | None:
+        """Do the same for something that is not a durable call."""
+        return self._capture(repr(name), lambda: redacted(name, describe(), self._setting), False)
+
+    def _capture(self, call: object, read: Callable[[], Any], standalone: bool) -> Captured | None:
         try:
-            found = input_of(call, self._setting)
+            found = read()
             return None if found is None else self._encode(pydantic_core.to_json(found), standalone)
         except TooLargeError:
             problem, remedy = "too large", "shorten it with a function in record_inputs"
@@ -93,6 +104,11 @@ class Recorder:
 
     def written(self, item: JournalWrite, known: JournalEntry | None) -> None:
         """Note that the journal has an item, or else the entry `known`."""
+        if item.duration_ms and known is not None and known.input == forms.NO_SPACE:
+            self._warn(
+                "an input is not recorded, because the space for inputs is used up: record less, or"
+                " raise the quota (see docs/guides/history.md)"
+            )
         found = self._unconfirmed.pop((item.state, item.key), None)
         if found and found.base and (known is None or known.input == found.stored):
             with self._lock:

@@ -12,7 +12,13 @@ from typing import Any, Final
 import pydantic_core
 
 from coord.client.history.types import RunDetails
-from coord.client.journal_types import JournalEntry, JournalState, is_discarded, summary_of
+from coord.client.journal_types import (
+    OBSERVED_HINT,
+    JournalEntry,
+    JournalState,
+    is_discarded,
+    summary_of,
+)
 from coord.client.runs.inputs import StepInputs, step_name
 from coord.pointers import TOO_LARGE_TO_SHOW
 
@@ -80,7 +86,8 @@ class Cases:
 
     def _is_chosen(self, entry: JournalEntry) -> bool:
         is_call = entry.state <= JournalState.EFFECT_NOT_DONE and not is_discarded(entry)
-        if not is_call or (entry.hint.partition(";")[0] and not _is_failure(entry)):
+        is_note = entry.hint.partition(";")[0] and entry.hint != OBSERVED_HINT
+        if not is_call or (is_note and not _is_failure(entry)):
             return False
         name = step_name(entry)
         return any(name == one or fnmatchcase(name, one) for one in self._patterns)
@@ -109,6 +116,8 @@ def _outcome(entry: JournalEntry) -> Case:
             return {"error": summary_of(json.loads(entry.outcome))}
         except (ValueError, LookupError, TypeError, AttributeError):
             return {"error": entry.hint.partition(";")[0]}
+    if entry.hint == OBSERVED_HINT and entry.outcome.startswith(b'{"error":'):
+        return _value("error", entry.outcome.partition(b":")[2][:-1])
     if entry.outcome[:1] == b"\0":  # the step has returned bytes
         return _binary("output", entry.outcome[1:])
     return _value("output", entry.outcome)

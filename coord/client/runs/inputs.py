@@ -26,10 +26,11 @@ MAX_CHAIN_BYTES: Final = 512 << 20
 """The most that a reader decompresses for one input."""
 
 MIN_COMPRESSED_BYTES: Final = 200
+NO_SPACE: Final = b"\0"
 
 _ID_END: Final = 17
 _MAX_CACHED_BYTES: Final = 32 << 20
-_NO_SPACE: Final = "the space for inputs was used up"
+_USED_UP: Final = "the space for inputs was used up"
 _DAMAGED: Final = "damaged, or written by a newer version"
 _AFTER_A_NAME: Final = re.compile(r"(:[0-9a-f]{16}|(\[[0-9a-f]{16}\])?#\d+@[0-9a-f]{12})$")
 
@@ -122,7 +123,7 @@ class StepInputs:
         if stored is None:
             return None
         if stored[:1] in b"!\0":
-            return StepInput(None, stored[1:].decode(errors="replace") or _NO_SPACE)
+            return StepInput(None, stored[1:].decode(errors="replace") or _USED_UP)
         try:
             text = self._expand(stored).text if stored[:1] in b"zd" else stored
             value = json.loads(text, parse_constant=str)

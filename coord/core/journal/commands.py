@@ -7,6 +7,7 @@ outcome is unknown."""
 
 from __future__ import annotations
 
+from dataclasses import field
 from typing import Final
 
 from coord.core.base.access import RIGHTS_LEVEL, Access, Thing, Verb
@@ -108,7 +109,7 @@ class JournalItem:
     outcome: Value = b""
     repeatable: bool = False
     report: Charges | None = None  # it counts whether or not the entry is written
-    input: bytes = b""
+    input: bytes = field(default=b"", hash=False)  # the leader may replace it with `NO_SPACE`
     duration_ms: int = 0
 
 

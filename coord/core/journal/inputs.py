@@ -2,7 +2,8 @@
 
 An input must not cause a refusal, so it counts toward neither the limits of its journal nor the
 quotas of its queue and namespace. Instead, inputs may take half of each quota in addition. One that
-does not fit is replaced by a marker."""
+does not fit is replaced by a marker. The leader does the same for the quotas of the cluster
+(`coord.runtime.state_quota`)."""
 
 from __future__ import annotations
 
@@ -10,6 +11,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.values import Ref, Value, size_of
+from coord.core.journal.packing import Packed, header_of, input_refs_of
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
 
@@ -35,10 +37,20 @@ def drop_input(ctx: Context, tasks: TaskTables, task: Task, held: Value) -> None
 
 def count_input(tasks: TaskTables, task: Task, held: Value, times: int) -> None:
     """Update the totals for an input that is added (1) or removed (-1)."""
+    tasks.input_sizes.count(held, times)
     tasks.input_sizes.add(task.serial, task.queue, times * size_of(held))
     if isinstance(held, Ref):
         task.journal_refs += times
         task.journal_ref_bytes += times * held.size
+
+
+def count_sealed_inputs(tasks: TaskTables, packed: Packed, times: int) -> None:
+    """Update the totals of the cluster for a sealed journal that is added (1) or removed (-1)."""
+    if inline := header_of(packed).input_bytes:
+        for ref in input_refs_of(packed):
+            tasks.input_sizes.count(ref, times)
+            inline -= ref.size
+        tasks.input_sizes.total += times * inline
 
 
 def _fits(ctx: Context, tasks: TaskTables, task: Task, size: int) -> bool:

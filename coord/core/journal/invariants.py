@@ -60,9 +60,9 @@ def _check_inputs(state: State, found: dict[int, list[tuple[int, Entry]]]) -> No
     wanted = InputSizes()
     for serial, entries in found.items():
         size, task = sum([size_of(entry.input) for _, entry in entries]), state.tasks.get(serial)
-        if task is None:
-            wanted.total += size
-        elif size:
+        for _, entry in entries:
+            wanted.count(entry.input, 1)
+        if task is not None and size:
             wanted.add(serial, task.queue, size)
     counted = _totals_of(state.task_tables.input_sizes)
     invariant(counted == _totals_of(wanted), "bytes of inputs", counted)
@@ -70,7 +70,7 @@ def _check_inputs(state: State, found: dict[int, list[tuple[int, Entry]]]) -> No
 
 def _totals_of(sizes: InputSizes) -> tuple[object, ...]:
     tasks, queues = dict(sizes.by_task.items()), dict(sizes.by_queue.items())
-    return sizes.total, tasks, queues, dict(sizes.by_namespace.items())
+    return sizes.total, sizes.on_disk, sizes.refs, tasks, queues, dict(sizes.by_namespace.items())
 
 
 def _check_sealed(tables: JournalTables) -> None:

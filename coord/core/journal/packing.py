@@ -29,7 +29,7 @@ from coord.records import NamedTuple
 
 _FORMAT: Final = 2
 _WITH_INPUTS: Final = 3
-_HEADER: Final = struct.Struct(">HIHQI")
+_HEADER: Final = struct.Struct(">HIHQIH")
 _REF: Final = struct.Struct(">32sII")
 _HINT: Final = "\x1f"
 _DIGEST_DIGITS: Final = 16
@@ -66,6 +66,7 @@ class Header(NamedTuple):
     refs: int
     referenced_bytes: int
     input_bytes: int
+    input_refs: int  # they come last
 
     @property
     def saved_bytes(self) -> int:
@@ -76,6 +77,12 @@ class Header(NamedTuple):
 def header_of(packed: Packed) -> Header:
     """Return the totals without decoding any entry."""
     return Header(*_HEADER.unpack_from(packed.data))
+
+
+def input_refs_of(packed: Packed) -> list[Ref]:
+    """Return the inputs that are on disk, without decoding the entries."""
+    header, refs, _ = _split(packed)
+    return refs[header.refs - header.input_refs :]
 
 
 def pack(entries: list[Fields], size: int, inputs: Sequence[Input] = ()) -> Packed:
@@ -100,6 +107,7 @@ def pack(entries: list[Fields], size: int, inputs: Sequence[Input] = ()) -> Pack
         body += name + extras + inline
         previous, previous_ms = rest, wall_ms
     input_bytes = sum([size_of(given) for given, _ in inputs])
+    outcome_refs = len(refs)
     if input_bytes:
         for given, duration_ms in inputs:
             if isinstance(given, Ref):
@@ -109,7 +117,8 @@ def pack(entries: list[Fields], size: int, inputs: Sequence[Input] = ()) -> Pack
                 _write_varints(body, [duration_ms, len(given) + 1])
                 body += given
     text = _JSON.encode(list(patterns)).encode()
-    return Packed(text, _joined(len(entries), size, refs, bytes(body), input_bytes))
+    of_inputs = input_bytes, len(refs) - outcome_refs
+    return Packed(text, _joined(len(entries), size, refs, bytes(body), of_inputs))
 
 
 def unpack(packed: Packed) -> list[Fields]:
@@ -153,7 +162,7 @@ def encode_packed(serial: int, packed: Packed) -> Row:
     header, refs, body = _split(packed)
     rest = (header.length, header.size, packed.patterns, body, *refs)
     if header.input_bytes:
-        return (serial, _WITH_INPUTS, *rest, header.input_bytes)
+        return (serial, _WITH_INPUTS, *rest, header.input_refs, header.input_bytes)
     return (serial, _FORMAT, *rest)
 
 
@@ -162,8 +171,8 @@ def decode_packed(row: GivenRow) -> tuple[int, Packed]:
     if row[1] not in (_FORMAT, _WITH_INPUTS):
         raise SnapshotFormatError(f"unsupported format {row[1]!r} of a sealed journal")
     serial, _, length, size, patterns, body, *refs = row
-    input_bytes = refs.pop() if row[1] == _WITH_INPUTS else 0
-    return serial, Packed(patterns, _joined(length, size, refs, body, input_bytes))
+    of_inputs = (refs.pop(), refs.pop()) if row[1] == _WITH_INPUTS else (0, 0)
+    return serial, Packed(patterns, _joined(length, size, refs, body, of_inputs))
 
 
 @lru_cache(1_024)
@@ -204,8 +213,10 @@ def _read_varints(body: bytes, at: int, count: int) -> tuple[list[int], int]:
     return numbers, at
 
 
-def _joined(length: int, size: int, refs: list[Ref], body: bytes, input_bytes: int) -> bytes:
-    header = _HEADER.pack(length, size, len(refs), sum([ref.size for ref in refs]), input_bytes)
+def _joined(
+    length: int, size: int, refs: list[Ref], body: bytes, of_inputs: tuple[int, int]
+) -> bytes:
+    header = _HEADER.pack(length, size, len(refs), sum([ref.size for ref in refs]), *of_inputs)
     return b"".join([header, *[_REF.pack(ref.key, ref.size, ref.crc) for ref in refs], body])
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from coord.core.base.context import Context
-from coord.core.base.values import OWNERLESS, Ref, Value, size_of
-from coord.core.journal.inputs import count_input
+from coord.core.base.values import OWNERLESS, Ref, Value
+from coord.core.journal.inputs import count_input, count_sealed_inputs
 from coord.core.journal.packing import Packed, header_of
 from coord.core.journal.state import (
     APPROVAL,
@@ -54,7 +54,7 @@ def _rebuild_input(ctx: Context, tasks: TaskTables, serial: int, held: Value) ->
     task = tasks.tasks.get(serial)
     ctx.refs.restored(OWNERLESS if task is None else task.queue[0], held)
     if task is None:
-        tasks.input_sizes.total += size_of(held)
+        tasks.input_sizes.count(held, 1)
     else:
         count_input(tasks, task, held, 1)
 
@@ -68,8 +68,7 @@ def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: Pa
         task.journal_refs, task.journal_ref_bytes = header.refs, header.referenced_bytes
         if header.input_bytes:
             tables.tasks.input_sizes.add(serial, task.queue, header.input_bytes)
-    else:
-        tables.tasks.input_sizes.total += header.input_bytes
+    count_sealed_inputs(tables.tasks, packed, 1)
     if APPROVAL.encode() in packed.data:
         journal, entries = tables.storage.decoded(serial)
         for entry in entries:

@@ -15,6 +15,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.base.values import REF_BYTES
 from coord.core.domain import CommandSpec
+from coord.core.journal.inputs import count_input
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, JournalTables, count_reference
 from coord.core.state import State
@@ -82,8 +83,9 @@ def _seal(ctx: Context, tables: JournalTables, task: Task, length: int) -> None:
             entry.outcome = ctx.refs.move_to_disk(task.queue[0], entry.outcome)
             count_reference(task, entry.outcome, 1)
         if isinstance(entry.input, bytes) and len(entry.input) >= REF_BYTES:
+            count_input(tables.tasks, task, entry.input, -1)
             entry.input = ctx.refs.move_to_disk(task.queue[0], entry.input)
-            count_reference(task, entry.input, 1)
+            count_input(tables.tasks, task, entry.input, 1)
     storage.add_sealed(task.serial, entries, task.journal_size)
     share_fields(task)
     share_sizes(task)

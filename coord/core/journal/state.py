@@ -16,7 +16,7 @@ from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
-from coord.core.journal.inputs import drop_input, hold_input
+from coord.core.journal.inputs import count_sealed_inputs, drop_input, hold_input
 from coord.core.journal.packing import (
     Header,
     Packed,
@@ -37,6 +37,8 @@ ENTRY_BYTES: Final = 500
 RESTART_KEY: Final = "restart\x1frestart;"  # of the first entry after a restart
 APPROVAL: Final = "$approval:"  # begins the signals of `coord.core.journal.approvals`
 FETCH: Final = "\x1ffetch;"  # ends the keys under which workers record fetches from topics
+OBSERVED: Final = "\x1fobserved;"  # likewise for calls that are recorded but never replayed
+_EXEMPT: Final = (FETCH, OBSERVED)
 _FETCHES_LEVEL: Final = 9
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 
@@ -105,7 +107,8 @@ class Signals:
 
 class Fetches(NamedTuple):
     """The share of recorded fetches in a journal. It does not count toward the limits of other
-    entries, because handlers that were written before fetches were recorded must still fit."""
+    entries, because handlers that were written before fetches were recorded must still fit.
+    Observed calls are included for the same reason."""
 
     entries: int = 0
     size: int = 0
@@ -147,7 +150,7 @@ class Journal:
         """Count the bytes of the next entry."""
         saved = saved_bytes(limits, entry.outcome)
         self.saved += saved
-        if entry.state == _STEP and entry.key.endswith(FETCH):
+        if entry.state == _STEP and entry.key.endswith(_EXEMPT):
             old, size = self.fetches, entry_size(entry.key, entry.outcome)
             self.fetches = Fetches(old.entries + 1, old.size + size, old.saved + saved)
 
@@ -400,7 +403,7 @@ def check_room(
     """Return why the journal of a task cannot take such an entry, or None. `times`: how often its
     bytes must fit."""
     journal, limits = tables.journals.get(task.serial), ctx.limits
-    if journal is not None and key.endswith(FETCH) and ctx.level >= _FETCHES_LEVEL:
+    if journal is not None and key.endswith(_EXEMPT) and ctx.level >= _FETCHES_LEVEL:
         return _check_fetch(limits, journal, task.journal_size + entry_size(key, outcome, signal))
     entries = 0 if journal is None else journal.last - _exempt(ctx, journal).entries
     if entries >= limits.max_journal_entries:
@@ -543,9 +546,9 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
     while left > 0 and tasks.left_journals:
         serial = tasks.left_journals.first()
         if serial in tables.storage.sealed:
+            count_sealed_inputs(tasks, tables.storage.sealed[serial], -1)
             header = tables.storage.remove_sealed(serial)
             tasks.left_journals_size -= header.size
-            tasks.input_sizes.total -= header.input_bytes
             ctx.refs.add(OWNERLESS, -header.refs, -header.referenced_bytes)
         ids = list(islice(tables.storage.rows.keys_between((serial, 0), (serial + 1, 0)), left))
         for at in ids:
@@ -553,7 +556,7 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
             tasks.left_journals_size -= entry.size
             ctx.refs.drop(OWNERLESS, entry.outcome)
             if entry.input:
-                tasks.input_sizes.total -= size_of(entry.input)
+                tasks.input_sizes.count(entry.input, -1)
                 ctx.refs.drop(OWNERLESS, entry.input)
         if len(ids) < left:
             tasks.left_journals.pop_first()

@@ -28,6 +28,7 @@ from agentnode.handler.adapters import (
     park,
     parks_on_change,
     recorded_steps,
+    records_inputs,
     source_of,
     was_parked,
     with_input,
@@ -35,6 +36,7 @@ from agentnode.handler.adapters import (
 from coord.client.durations import Duration
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
+from coord.integrations.langgraph.prompts import PromptRecorder
 from coord.integrations.langgraph.saver import CoordSaver
 from coord.integrations.langgraph.usage import UsageRecorder
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
@@ -95,6 +97,8 @@ async def run_graph(
     run_id, start = await ctx.step(begin_graph, None if named is None else str(named))
     thread = f"{ctx.task_id}-{run_id}" if named is None else str(named)
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
+    if records_inputs(ctx):
+        config = merge_configs(config, {"callbacks": [PromptRecorder(ctx)]})
     run = _Run(ctx, graph, input, config, context, stream, run_id, start, code)
     may_park_later(ctx, run.why_undecided)
     answers: dict[str, Any] = {}

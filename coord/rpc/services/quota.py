@@ -88,9 +88,12 @@ def _used_by(state: State) -> tuple[Counter[str], Counter[str]]:
     in_memory: Counter[str] = Counter()
     for domain in DOMAINS:
         in_memory[_SHOWN_AS.get(domain.name, domain.name)] += domain.size(state.parts[domain.name])
-    refs, total = state.ctx.refs, sum(in_memory[name] for name in _WITH_VALUES) or 1
-    on_disk = Counter({name: refs.size * in_memory[name] // total for name in _WITH_VALUES})
-    in_memory.subtract({name: refs.saved_bytes * in_memory[name] // total for name in _WITH_VALUES})
+    refs, inputs = state.ctx.refs, state.task_tables.input_sizes  # quotas leave inputs out
+    in_memory[_SHOWN_AS["journal"]] -= inputs.total
+    size, saved = refs.size - inputs.on_disk, refs.saved_bytes - (inputs.total - inputs.in_memory)
+    total = sum(in_memory[name] for name in _WITH_VALUES) or 1
+    on_disk = Counter({name: size * in_memory[name] // total for name in _WITH_VALUES})
+    in_memory.subtract({name: saved * in_memory[name] // total for name in _WITH_VALUES})
     return in_memory, on_disk
 
 

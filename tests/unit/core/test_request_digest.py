@@ -23,6 +23,7 @@ from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
 from coord.core.journal.calls import JournalCall
+from coord.core.journal.commands import JournalItem
 from coord.core.journal.forking import ForkTask
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvPut, KvPutReply
@@ -93,6 +94,7 @@ FILLED: dict[str, Any] = {"items": (CommittedItem(b"more"),)}
 digest_of = REGISTRY.digest_of
 # A client that has been upgraded may repeat a submit with the form of its payload.
 MAY_CHANGE = {
+    (JournalItem, "input"),  # the leader drops it if there is no space
     (AcquireLock, "wait_ms"),
     (Fetch, "wait_ms"),
     (JoinLock, "wait_ms"),

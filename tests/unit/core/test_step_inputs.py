@@ -17,6 +17,7 @@ from coord.core.journal.forking import ForkTask
 from coord.core.journal.inputs import NO_SPACE
 from coord.core.journal.queries import journal_of
 from coord.core.journal.sealing import SealJournals
+from coord.core.journal.state import OBSERVED
 from coord.core.tasks.commands.queues import DeleteQueue
 from coord.core.tasks.records import serial_of
 from tests.unit.core.test_references import BEGUN, DONE, STEP, Node, large
@@ -67,6 +68,13 @@ def test_inputs_have_their_own_limit() -> None:
     assert LIMITS.max_step_input_bytes == MAX_STORED_BYTES
 
 
+def test_observed_calls_leave_the_limits_to_steps() -> None:
+    node = Node(replace(LIMITS, max_journal_entries=2), level=9)
+    held, keys = node.claimed(b"p"), ["a" + OBSERVED, "b" + OBSERVED, "c", "d", "e"]
+    written = node.do(WriteJournal([JournalItem(*held, key, STEP) for key in keys])).items
+    assert [one.number for one in written] == [1, 2, 3, 4, 0]
+
+
 def input_bytes(limit: str, enough: int) -> None:
     """A case of `test_limits`."""
     for size, last in (enough, INPUTS[3]), (enough - 1, NO_SPACE):
@@ -91,6 +99,6 @@ def test_the_packed_form_never_changes() -> None:
     ref = ref_of(b"x")
     entries, inputs = [(key, 1, b"", 7, 1, "w", 0, "", "") for key in "ab"], [(b"{}", 5), (ref, 6)]
     body = b'\0\0\x01\x0f\x01a[7,1,"w","",""]\0\0\x01\0\x01b\x05\x03{}\x06\0'
-    row = (9, 3, 2, 100, b'[[1,null,""]]', body, ref, 3)
+    row = (9, 3, 2, 100, b'[[1,null,""]]', body, ref, 1, 3)
     assert packing.encode_packed(9, packing.pack(entries, 100, inputs)) == row
     assert packing.unpack_with_inputs(packing.decode_packed(row)[1]) == (entries, inputs)

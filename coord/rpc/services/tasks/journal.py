@@ -10,6 +10,7 @@ from coord.core.base.access import RIGHTS_LEVEL, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.journal.commands import ENDS, JournalWritten, WriteJournal, check_ender
+from coord.core.journal.inputs import NO_SPACE
 from coord.core.journal.queries import entry_step, journal_of, read_journal
 from coord.core.tasks.records import serial_of
 from coord.pb import journal_pb2 as pb
@@ -50,11 +51,23 @@ class JournalService:
         assert isinstance(command, WriteJournal)
         if backend.state.level < RIGHTS_LEVEL and not backend.is_repeat(request_id):
             await self._refuse_foreign_effects(call, command)
+        if any(item.input for item in command.items):
+            self._drop_inputs_without_space(call, command)
         reply = accepted(await backend.submit(_KIND, call, command, request_id))
         assert isinstance(reply, JournalWritten)
         if any(item.known for item in reply.items):
             await call.room(MAX_PAGE_BYTES, applied=True)
         return await backend.respond_with_values(call, _KIND, command, reply)
+
+    def _drop_inputs_without_space(self, call: Call, command: WriteJournal) -> None:
+        backend = self._backend
+        if backend.quota.admits_inputs(backend.state, backend.leadership.members.values()):
+            return
+        request = pb.WriteJournalRequest.FromString(call.raw)
+        for item, message in zip(command.items, request.items, strict=True):
+            if item.input:
+                item.input = message.input = NO_SPACE
+        call.rewrite(request)
 
     async def _refuse_foreign_effects(self, call: Call, command: WriteJournal) -> None:
         """Raise CallError if a request ends an effect of another user. Below `RIGHTS_LEVEL` the
