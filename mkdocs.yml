@@ -2,6 +2,7 @@
 site_name: coord
 site_description: A replicated coordination store for AI agents
 site_dir: build/site
+hooks: [scripts/lib/llms_txt.py]
 
 theme:
   name: readthedocs
@@ -129,6 +130,7 @@ nav:
       - operations/troubleshooting.md
   - Reference:
       - Tasks and workers:
+          - reference/sdk.md
           - reference/task-options.md
           - reference/task-context.md
           - reference/worker.md

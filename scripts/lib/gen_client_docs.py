@@ -15,6 +15,7 @@ from coord.client.client import Client
 from coord.client.tasks.tasks import Tasks
 from coord.client.tasks.work import Work
 from coord.client.transport import errors
+from scripts.lib.docstrings import code, paragraphs
 
 INTRODUCTION = """\
 # Client reference
@@ -61,15 +62,15 @@ def methods_of(kind: type) -> Iterator[tuple[str, Callable[..., Any], bool]]:
 
 
 def _service(name: str, kind: type) -> str:
-    lines = [f"## `{name}`", "", _text(inspect.getdoc(kind)), ""]
+    lines = [f"## `{name}`", "", paragraphs(inspect.getdoc(kind)), ""]
     if kind is Client:
-        lines += [_code(_signature("Client", kind.__init__)), ""]
+        lines += [code(_signature("Client", kind.__init__)), ""]
     for method, function, is_property in methods_of(kind):
         path = f"{'client' if kind is Client else name}.{method}"
         lines += [f"### `{path}`", ""]
         if not is_property:
-            lines += [_code(_signature(path, function)), ""]
-        lines += [_text(inspect.getdoc(function)), ""]
+            lines += [code(_signature(path, function)), ""]
+        lines += [paragraphs(inspect.getdoc(function)), ""]
     return "\n".join(lines)
 
 
@@ -116,7 +117,14 @@ def _values() -> str:
             continue
         if kind in SERVICES.values() or kind.__name__ != name:  # the latter is an alias
             continue
-        lines += [f"### `{name}`", "", _text(inspect.getdoc(kind)), "", _code(_fields(kind)), ""]
+        lines += [
+            f"### `{name}`",
+            "",
+            paragraphs(inspect.getdoc(kind)),
+            "",
+            code(_fields(kind)),
+            "",
+        ]
     return "\n".join(lines)
 
 
@@ -137,7 +145,7 @@ def _errors() -> str:
     lines = [
         "## Errors",
         "",
-        _text(inspect.getdoc(errors.CoordError)),
+        paragraphs(inspect.getdoc(errors.CoordError)),
         "",
         "| Exception | Took effect? | Description | Reasons |",
         "| --- | --- | --- | --- |",
@@ -152,18 +160,3 @@ def _errors() -> str:
         meaning = " ".join((inspect.getdoc(kind) or "").split())
         lines.append(f"| `{name}` | {certain} | {meaning} | {', '.join(reasons.get(name, []))} |")
     return "\n".join([*lines, ""])
-
-
-def _code(text: str) -> str:
-    return f"```text\n{text}\n```"
-
-
-def _text(doc: str | None) -> str:
-    """Return paragraphs as they are. Indented lines are code."""
-    parts = []
-    for part in (doc or "").split("\n\n"):
-        if part.startswith("    "):
-            parts.append(_code(textwrap.dedent(part)))
-        else:
-            parts.append(" ".join(part.split()))
-    return "\n\n".join(parts)

@@ -13,6 +13,7 @@ from scripts.lib import (
     gen_error_docs,
     gen_limit_docs,
     gen_metric_docs,
+    gen_sdk_docs,
 )
 
 FOLDER = Path(__file__).resolve().parents[2] / "docs" / "reference"
@@ -24,6 +25,7 @@ PAGES: dict[str, Callable[[], str]] = {
     "errors.md": gen_error_docs.page,
     "limits.md": gen_limit_docs.page,
     "metrics.md": gen_metric_docs.page,
+    "sdk.md": gen_sdk_docs.page,
 }
 
 

@@ -15,6 +15,8 @@ from urllib.parse import unquote
 
 import pytest
 
+from scripts.lib import llms_txt
+
 ROOT = Path(__file__).resolve().parents[3]
 DOCS = ROOT / "docs"
 NOT_SOURCES = {"__pycache__", "build", "dist", "node_modules", "out", "site"}
@@ -104,6 +106,18 @@ def test_every_page_is_in_the_navigation_once() -> None:
     assert sorted(listed) == sorted(["README.md", *pages()])
 
 
+@pytest.mark.parametrize("url", [None, "https://example.org/coord/"])
+def test_llms_txt_links_to_the_markdown_of_every_page(tmp_path: Path, url: str | None) -> None:
+    config = {"docs_dir": DOCS, "site_dir": tmp_path, "site_name": "coord", "site_url": url}
+    llms_txt.on_post_build(config)
+    text = (tmp_path / "llms.txt").read_text("utf-8")
+    assert text.startswith("# coord\n\n> coord is ")
+    listed = re.findall(rf"^- \[.+\]\({url or ''}(\S+)\): \S", text, re.M)
+    assert listed[0] == "guides/tutorial.md"
+    assert sorted(listed) == pages()
+    assert all((tmp_path / one).read_bytes() == (DOCS / one).read_bytes() for one in listed)
+
+
 def test_every_dependency_has_a_reason() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     extras = [one for extra in project["optional-dependencies"].values() for one in extra]
@@ -131,3 +145,4 @@ def test_the_site_builds_without_warnings(tmp_path: Path) -> None:
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert "<table>" in (tmp_path / "index.html").read_text("utf-8")
+    assert "(reference/sdk.md)" in (tmp_path / "llms.txt").read_text("utf-8")
