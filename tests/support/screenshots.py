@@ -4,99 +4,31 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlencode
 
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, Node, Results, approve
-from agentnode.config import WorkerConfig
-from agentnode.runners.in_process import RegistryRunner
-from agentnode.worker.worker import Worker
-from coord.client import Budget, Client
+from coord.client import Client
 from tests.support.browser import Browser, chromium
 from tests.support.rpc import local_node
+from tests.support.sample_run import LETTER, QUESTION, resolve_ticket, sample_worker
 from tests.support.showcase import Showcase, showcase
 from tests.support.web import served_web
 
 README_IMAGE = Path(__file__).parents[2] / "docs" / "img" / "dashboard.png"
 MAX_BYTES = 300_000
-RUN = "heat-pumps-2041"
-PAGES, AFFORDABLE, TOKENS = 120, 93, 4_000
-
-agent = Agent(queue="research")
 
 
-@agent.task()
-async def plan(topic: str) -> str:
-    await asyncio.sleep(1.1)
-    return topic
-
-
-@agent.task()
-async def search_web(questions: str) -> list[int]:
-    await asyncio.sleep(1.4)
-    return list(range(PAGES))
-
-
-@agent.task()
-async def query_crm(questions: str) -> str:
-    await asyncio.sleep(2.2)
-    return "orders"
-
-
-@agent.task()
-async def draw_charts(rows: str) -> str:
-    await asyncio.sleep(1.6)
-    return "charts"
-
-
-@agent.task(limits={"llm-tokens": TOKENS})
-async def read_page(ctx: Context, number: int) -> str:
-    await asyncio.sleep(0.4)
-    return "notes"
-
-
-@agent.task()
-async def write_draft(notes: Results[str], charts: str) -> str:
-    return "draft"
-
-
-@agent.task()
-async def publish(draft: str) -> str:
-    return "https://reports.example.com/2041"
-
-
-@agent.workflow()
-def market_report(topic: str) -> Node[str]:
-    questions = plan.node(topic)
-    notes = read_page.map(search_web.node(questions).items, window=12)
-    draft = write_draft.node(notes, draw_charts.node(query_crm.node(questions)))
-    return publish.node(draft).when(approve("review").after(draft).approved)
-
-
-@asynccontextmanager
-async def out_of_budget(address: str) -> AsyncIterator[None]:
-    """Run a workflow until its map has spent the budget."""
-    config = WorkerConfig(name="research-1", queues=("research",), slots=16)
-    async with (
-        Client(address, name=config.name, kind="worker", queues=config.queues, slots=16) as client,
-        agent.connect(client),
-    ):
-        await client.limits.set("llm-tokens", budget=Budget(AFFORDABLE * TOKENS))
-        worker = Worker(client, RegistryRunner(agent.registry), config)
-        running = asyncio.create_task(worker.run())
-        try:
-            await market_report.start("heat pumps", id=RUN)
-            async for run in client.workflows.watch(RUN):
-                if run.node("read_page").done == AFFORDABLE and run.nodes_ended == 4:
-                    break
-            yield
-        finally:
-            worker.stop()
-            await running
+async def finished_run(client: Client) -> str:
+    """Return the ID of a run whose refund was approved."""
+    run = await resolve_ticket.submit(QUESTION, 1042)
+    while not await client.tasks.approvals(run.task_id):  # noqa: ASYNC110
+        await asyncio.sleep(0.1)
+    await asyncio.sleep(1.2)  # the manager reads the letter
+    await client.tasks.decide(run.task_id, "refund", approve=True, by="dana")
+    await run.result()
+    return run.task_id
 
 
 def paths_of(show: Showcase) -> dict[str, str]:
@@ -109,7 +41,11 @@ def paths_of(show: Showcase) -> dict[str, str]:
         "task-running": path("task", id=show.running_task),
         "task-dead": path("task", id=show.dead_task),
         "task-blocked": path("task", id=show.blocked_task),
-        "workflow-blocked": path("workflow", id=RUN, node="write_draft", tab="nodes"),
+        "workflow-blocked": path("workflow", id=show.running_workflow, tab="nodes"),
+        "workflow-steps": path("workflow", id=show.approval_workflow, tab="steps"),
+        "cost": path("cost", by="type"),
+        "mailbox": path("mailbox", name="customer/maya"),
+        "start": path("start", queue="support", type="resolve_ticket"),
         "workflow-failed": path("workflow", id=show.failed_workflow, tab="history"),
         "workflows": path("runs", kind="workflows"),
         "history": path("runs", history=1, queue="agents"),
@@ -127,9 +63,8 @@ def paths_of(show: Showcase) -> dict[str, str]:
     }
 
 
-async def save_all(browser: Browser, url: str, show: Showcase, folder: Path) -> None:
-    paths = paths_of(show)
-    few = ("workflow-blocked", "task-running", "runs", "overview")
+async def save_all(browser: Browser, url: str, paths: dict[str, str], folder: Path) -> None:
+    few = ("run", "mailbox", "start", "cost", "workflow-blocked", "task-running", "runs", "overview")
     for look, names in {"light": paths, "dark": few, "phone": few}.items():
         tab = await browser.tab(dark=look == "dark", phone=look == "phone")
         for name in names:
@@ -143,19 +78,22 @@ async def main(folder: Path | None) -> None:
         chromium() as browser,
         local_node() as node,
         served_web(node.address) as url,
-        out_of_budget(node.address),
+        sample_worker(node.address) as client,
     ):
-        tab = await browser.tab(viewport={"width": 1360, "height": 1000}, device_scale_factor=1.5)
-        await tab.open(f"{url}/workflow?id={RUN}")
-        await tab.sees("Raise budget")
+        run = f"task?id={await finished_run(client)}"
+        tab = await browser.tab(viewport={"width": 1360, "height": 860}, device_scale_factor=1.5)
+        await tab.open(f"{url}/{run}")
+        await tab.sees(LETTER)
         image = await tab.page.screenshot()
         await tab.page.close()
         if len(image) > MAX_BYTES:
             raise SystemExit(f"the screenshot has {len(image):,} bytes, more than {MAX_BYTES:,}")
         README_IMAGE.write_bytes(image)
         if folder is not None:
+            for text in (QUESTION, "", "Is there any news?"):
+                await client.mailboxes.send("customer/maya", text)
             async with showcase(node.address) as show:
-                await save_all(browser, url, show, folder)
+                await save_all(browser, url, {"run": run, **paths_of(show)}, folder)
 
 
 if __name__ == "__main__":

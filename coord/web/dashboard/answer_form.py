@@ -1,6 +1,6 @@
 """A form for a JSON Schema, and the JSON text for what was entered into it.
 
-The cluster validates the answer. This module only chooses controls: one for each property of a
+This module does not validate the answer. It only chooses controls: one for each property of a
 simple type, and a JSON text area for everything else."""
 
 from __future__ import annotations
@@ -37,21 +37,22 @@ class Field:
     choices: tuple[tuple[str, str], ...] = ()
 
 
-def fields_of(schema_text: str) -> list[Field]:
-    """Return the controls for a schema. Without one, the answer is optional JSON."""
+def fields_of(schema_text: str, whole: str = "Answer") -> list[Field]:
+    """Return the controls for a schema. Without one, the answer is optional JSON. `whole` labels
+    a control for the whole value."""
     try:
         root = json.loads(schema_text or "null")
     except (ValueError, RecursionError):
         root = None
     if not isinstance(root, dict):
-        return [Field("field0", None, "Answer", "json", "Optional, as JSON.")]
+        return [Field("field0", None, whole, "json", "Optional, as JSON.")]
     schema, _ = _resolved(root, root)
     properties = schema.get("properties")
     if not isinstance(properties, dict) or not 0 < len(properties) <= _MAX_FIELDS:
-        return [_field(root, root, None, required=True)]
+        return [_field(root, root, None, required=True, whole=whole)]
     required = schema.get("required", [])
     if not isinstance(required, list) or any(key not in properties for key in map(str, required)):
-        return [Field("field0", None, "Answer", "json", "As JSON.", required=True)]
+        return [Field("field0", None, whole, "json", "As JSON.", required=True)]
     # Definitions are stored with sorted keys, so the author's order of properties is lost.
     keys = dict.fromkeys([*map(str, required), *properties])
     fields = [_field(root, properties[key], key, required=key in required) for key in keys]
@@ -101,10 +102,12 @@ def _json_of(field: Field, text: str) -> str:
     return text
 
 
-def _field(root: Mapping[str, Any], given: Any, key: str | None, required: bool) -> Field:
+def _field(
+    root: Mapping[str, Any], given: Any, key: str | None, required: bool, whole: str = "Answer"
+) -> Field:
     schema, nullable = _resolved(root, given)
     own_title = given.get("title") if isinstance(given, dict) else None
-    label = str(own_title or (key or "").replace("_", " ").capitalize() or "Answer")
+    label = str(own_title or (key or "").replace("_", " ").capitalize() or whole)
     kind, choices = _control(schema)
     default = schema.get("default")
     if default is None:

@@ -2,33 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from coord.client import JournalEntry, JournalState, RunAttempt, WorkflowEvent, WorkflowNode
-from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, discarded_as, is_discarded
+from coord.client import RunAttempt, WorkflowEvent, WorkflowNode
 from coord.web.dashboard import formats
 
 _MIN_WIDTH: Final = 0.4  # percent, so that an instant is visible
-_ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}(?=(#\d+)?( \(\w+\))?$)")
-# The entries with which the SDK tracks a child, apart from its start and the wait for it.
-_BOOKKEEPING: Final = re.compile(
-    r"\$(task|workflow):.*|child (t\d+|[0-9a-f]{24,}) (?!wait )[a-z]+ \d+"
-)
 _ATTEMPT_TONES: Final = {"failed": "bad", "lost": "bad", "cancelled": "idle"}
-_ENTRIES: Final = {
-    JournalState.STEP: ("step", "ok"),
-    JournalState.EFFECT_BEGUN: ("effect, outcome unknown", "idle"),
-    JournalState.EFFECT_DONE: ("effect", "ok"),
-    JournalState.EFFECT_NOT_DONE: ("effect, not done", "idle"),
-    JournalState.SIGNAL: ("signal, unread", "idle"),
-    JournalState.SIGNAL_TAKEN: ("signal", "idle"),
-    JournalState.WAITED: ("wait", "wait"),
-    JournalState.TIMED_OUT: ("wait, timed out", "wait"),
-}
-_SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
 _NODE_ENDS: Final = {"done": "ok", "failed": "bad", "cancelled": "idle", "skipped": "idle"}
 
 
@@ -46,12 +28,12 @@ class Span(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A line of a timeline. `select` is the number of its journal entry, or its node's name."""
+    """A line of a timeline. `select` is its node's name."""
 
     label: str
     note: str
     spans: list[Span] = field(default_factory=list)
-    select: int | str = ""
+    select: str = ""
 
     @property
     def length_ms(self) -> int:
@@ -64,7 +46,7 @@ class Timeline:
 
     from_ms: int
     to_ms: int
-    rows: Sequence[Row]
+    rows: Sequence[Row] = ()
 
     @property
     def length_ms(self) -> int:
@@ -72,8 +54,11 @@ class Timeline:
 
     def place(self, span: Span) -> tuple[str, str]:
         """Return the position and the width of a span, as percentages."""
-        width = min(100, max(_MIN_WIDTH, 100 * span.length_ms / self.length_ms))
-        left = min(100 - width, max(0, 100 * (span.from_ms - self.from_ms) / self.length_ms))
+        start, end = (
+            min(100, max(0, 100 * (ms - self.from_ms) / self.length_ms)) for ms in span[:2]
+        )
+        width = max(_MIN_WIDTH, end - start)
+        left = min(100 - width, start)
         return f"{left:.2f}%", f"{width:.2f}%"
 
 
@@ -87,49 +72,6 @@ def attempt_spans(from_ms: int, to_ms: int, attempts: Iterable[RunAttempt]) -> l
         spans.append(Span(began_ms, at_ms, _ATTEMPT_TONES.get(one.outcome, "run")))
     spans.append(Span(at_ms, to_ms, "wait"))
     return [span for span in spans if span.length_ms or span.tone != "wait"]
-
-
-def step_rows(
-    from_ms: int, entries: Iterable[JournalEntry], attempts: Iterable[RunAttempt]
-) -> list[Row]:
-    """Return a row for each journal entry. An entry records only its end, so its bar starts at the
-    previous entry, or at the start of its attempt if that is later and it is not a wait."""
-    began_ms = {one.fencing_token: one.started_unix_ms for one in attempts}
-    rows, at_ms = [], from_ms
-    for entry in entries:
-        if entry.hint.startswith("output;"):  # the page shows it as the task's output
-            continue
-        if entry.hint.startswith(("path;", "pending;")):  # only a replay needs these
-            continue
-        note, tone = _ENTRIES.get(entry.state, ("unknown", "idle"))
-        if entry.hint.startswith("failed;"):
-            note, tone = "failed", "bad"
-        elif is_discarded(entry):
-            note, tone = f"{discarded_as(entry)[0]}, discarded", "idle"
-        elif entry.stored_key.startswith(PARKED_KEY):
-            note, tone = "replay differs", "bad"
-        elif entry.stored_key.startswith(RESOLVED_KEY):
-            note, tone = "by an operator", "wait"
-        end_ms = entry.written_unix_ms
-        if entry.state in _SIGNALS:
-            span = Span(end_ms, end_ms, tone)
-        else:
-            start_ms = at_ms if tone == "wait" else max(at_ms, began_ms.get(entry.fencing_token, 0))
-            span, at_ms = Span(min(start_ms, end_ms), end_ms, tone), max(at_ms, end_ms)
-        if tone == "bad" or not _BOOKKEEPING.fullmatch(step_name(entry)):
-            rows.append(Row(step_name(entry), note, [span], entry.number))
-    return rows
-
-
-def step_name(entry: JournalEntry) -> str:
-    """Return the name of an entry, without the hash of a step's arguments."""
-    if is_discarded(entry):
-        kind, signal = discarded_as(entry)
-        return signal if kind == "signal" else _ARGUMENTS_HASH.sub("", entry.key)
-    if entry.state in _SIGNALS:
-        return entry.signal
-    is_hashed = entry.hint.split(";")[2:4] == ["step", "0"]
-    return _ARGUMENTS_HASH.sub("", entry.key) if is_hashed else entry.key
 
 
 def node_rows(

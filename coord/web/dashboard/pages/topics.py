@@ -130,11 +130,11 @@ async def publish(visit: Visit) -> str:
 
 
 @section.action("mailbox/send")
-async def send(visit: Visit) -> str:
+async def send(visit: Visit) -> Done:
     name = visit.required("name")
     visit.required("value")
     await visit.client.mailboxes.send(name, visit.json("value"), message_id=visit.idempotency_key)
-    return f"Sent to {name}."
+    return Done(f"Sent to {name}.", visit.url("mailbox", name=name) if visit.text("open") else "")
 
 
 @section.action("topic/delete")
@@ -183,6 +183,18 @@ def _listing(
         "next_url": visit.url(page, prefix=prefix, after=rows[-1].name) if more else "",
         "first_url": visit.url(page, prefix=prefix) if visit.text("after") else "",
     }
+
+
+async def message_previews(visit: Visit, name: str, limit: int) -> list[TopicMessage]:
+    """Return the oldest messages of a topic, with the values that are small."""
+    page = await visit.client.topics.read(name, 0, limit=limit, omit_values=True)
+    return await _previews(page.messages, partial(_message, visit, name))
+
+
+async def dead_letter_previews(visit: Visit, name: str, of: str, limit: int) -> list[TopicMessage]:
+    """Return the oldest dead letters of a subscription, with the values that are small."""
+    dead = await visit.client.topics.dead_letters(name, of, limit=limit, omit_values=True)
+    return await _previews(dead, partial(_dead_letter, visit, name, of))
 
 
 async def _previews(messages: Sequence[TopicMessage], load: _Load) -> list[TopicMessage]:

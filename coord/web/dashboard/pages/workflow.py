@@ -15,6 +15,7 @@ from coord.web.dashboard.pages.boards import entries as board_entries
 from coord.web.dashboard.recorded import if_recorded
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
+from coord.web.dashboard.story.view import workflow_story
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
 section = Section()
@@ -23,7 +24,7 @@ ROWS_PER_PAGE: Final = 100
 MAX_BOXES: Final = 200
 _UNFOLDED_NODES: Final = 60  # in a larger workflow, the nodes that a task added are collapsed
 _TIMELINE_EVENTS: Final = 1_000
-_TABS: Final = ("timeline", "nodes", "history", "board", "data")
+_TABS: Final = ("timeline", "steps", "nodes", "history", "board", "data")
 _FINISHED_REFRESH_MS: Final = 10_000
 _MAX_FORK_ID_BYTES: Final = 128  # leaves space for the IDs of child workflows
 
@@ -58,6 +59,8 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
         rows = timeline.node_rows(end_ms, nodes, events)
         page["timeline"] = timeline.Timeline(workflow.started_unix_ms, end_ms, rows[:ROWS_PER_PAGE])
         page["is_cut"] = len(rows) > ROWS_PER_PAGE or len(events) == _TIMELINE_EVENTS
+    elif tab == "steps":
+        page["story"] = await workflow_story(visit, workflow.workflow_id)
     elif tab == "history":
         events = await _events(visit, workflow, recorded, after, ROWS_PER_PAGE + 1)
         page["events"] = events[:ROWS_PER_PAGE]

@@ -9,11 +9,12 @@ import pytest
 
 from coord.client import BusyError, JournalState, TaskSpec, TaskState, WorkflowState
 from coord.pb.workflow_pb2 import Commit
-from coord.web.dashboard.pages import bulk, runs, task
+from coord.web.dashboard.pages import bulk, runs
+from coord.web.dashboard.story import tree
 from tests.support.dashboard import Dashboard, Page, dashboard
 from tests.support.showcase import HOSTILE, hostile_data, showcase
 
-STEPS = ["search_orders", "child", "child", "ask_model"]
+STEPS = ["search_orders", "read_policy", "ask_model"]
 LEASE = {"lease_ttl_ms": 600_000}
 TWO_NODES = {
     "name": "order",
@@ -131,7 +132,7 @@ async def test_a_task_separates_waiting_from_running_also_after_it_is_purged() -
 
 
 async def test_the_actions_of_a_task(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(task, "STEPS_PER_PAGE", 2)
+    monkeypatch.setattr(tree, "STEPS_PER_PAGE", 2)
     async with dashboard() as d:
         client = d.cluster.client
         task_id = (await client.tasks.submit("q", b"old")).task_id
@@ -208,6 +209,7 @@ async def test_a_damaged_history_does_not_hide_a_task(monkeypatch: pytest.Monkey
         raise BusyError("cannot read the history", "BUSY", retryable=True)
 
     monkeypatch.setattr("coord.client.history.history.History._pages", damaged)
+    monkeypatch.setattr("coord.web.dashboard.story.records.read_window", damaged)
     async with dashboard() as d:
         task_id = (await d.cluster.client.tasks.submit("q", b"the input")).task_id
         assert "the input" in (await d.get("task", id=task_id)).texts("pre")
@@ -323,7 +325,6 @@ async def test_a_reader_sees_everything_and_changes_nothing() -> None:
         assert texts == ["Found 2 orders of acme.\n", "Drafting a reply...\n"]
         page = await d.get("task", id=show.finished_task)
         assert [name.split()[0] for name in page.texts(".timeline a")] == STEPS
-        assert "Children" in page.texts("h2")
 
 
 async def test_the_input_of_a_fork_has_the_line_breaks_that_were_typed() -> None:

@@ -1,0 +1,24 @@
+"""A read of part of a finished task, for readers whose work must not grow with its journal."""
+
+from __future__ import annotations
+
+from coord.client.durations import Duration
+from coord.client.history.convert import details_from
+from coord.client.history.history import GET_RUN, History
+from coord.client.history.types import RunDetails
+from coord.pb import history_pb2 as pb
+
+
+async def read_window(
+    history: History,
+    task_id: str,
+    offset: int = 0,
+    *,
+    omit_values: bool = False,
+    timeout_ms: Duration | None = None,
+) -> tuple[RunDetails, bool]:
+    """Return what fits in one response, and whether more follows. `offset` counts the attempts
+    and then the steps. Only the first window has the input and the result."""
+    request = pb.GetRunRequest(task_id=task_id, offset=offset, omit_values=omit_values)
+    page = await history._core.read(GET_RUN, request, timeout_ms)
+    return details_from([page]), bool(page.next_offset)

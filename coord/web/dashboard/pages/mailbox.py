@@ -1,0 +1,154 @@
+"""The page of a mailbox: its agent's state and recent turns, and its unread and failed messages."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from coord.client import MailboxAgent, MailboxInfo, NotFoundError, Run, RunAttempt
+from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL, SUBSCRIPTION, TOPIC_PREFIX
+from coord.web.dashboard import explain
+from coord.web.dashboard.pages.topics import dead_letter_previews, message_previews
+from coord.web.dashboard.reading import optional
+from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.story.content import Content, outcome_content
+from coord.web.dashboard.story.records import TaskRecord, read_entry, read_task
+from coord.web.dashboard.story.spending import price_of
+from coord.web.dashboard.story.steps import note_of
+from coord.web.dashboard.visit import Visit
+
+section = Section()
+
+_SHOWN_TURNS: Final = 20
+_SHOWN_MESSAGES: Final = 10
+_EARLIER_INSTANCES: Final = 10
+_CHILDREN: Final = 100  # of an instance
+_CALLS: Final = 1_000  # likewise
+
+
+@dataclass(slots=True)
+class _Turn:
+    """What an instance did between two restarts."""
+
+    task_id: str
+    state: str
+    ended_ms: int
+    leases: list[RunAttempt]
+    error: str = ""
+    price: str = ""  # of its own model calls
+    children: list[Run] = field(default_factory=list)
+
+    @property
+    def running_ms(self) -> int:
+        return sum(max(0, one.ended_unix_ms - one.started_unix_ms) for one in self.leases)
+
+    @property
+    def charges(self) -> Counter[str]:
+        return sum((Counter(one.charges) for one in self.leases), Counter[str]())
+
+
+@section.page("mailbox", title="Mailbox", nav="topics")
+async def mailbox_page(visit: Visit) -> dict[str, object]:
+    client, name = visit.client, visit.required("name")
+    listed = await client.mailboxes.list(name, limit=1)
+    if not listed or listed[0].name != name:
+        raise NotFoundError(f"mailbox {name} does not exist", "TOPIC_NOT_FOUND")
+    info, topic = listed[0], await client.topics.get(TOPIC_PREFIX + name)
+    agents = await optional(client.mailboxes.agents()) or []
+    agent = next((one for one in agents if one.name == name.partition("/")[0]), None)
+    instances = await _instances(visit, info, agent, topic.created_unix_ms)
+    live = instances[0].live if instances and instances[0].id == info.task_id else None
+    is_idle = not info.task_id or (live is not None and live.waits_for == (MAILBOX_SIGNAL + name,))
+    turns = [turn for one in instances for turn in [*_turns(one)][::-1]][:_SHOWN_TURNS]
+    await asyncio.gather(*(_add_children(visit, one.id, turns) for one in instances))
+    await asyncio.gather(*(_add_prices(visit, one.id, turns) for one in instances))
+    dead = dead_letter_previews(visit, topic.name, SUBSCRIPTION, _SHOWN_MESSAGES)
+    return {
+        "title": name,
+        "mailbox": info,
+        "topic": topic.name,
+        "agent": agent,
+        "status": "idle" if is_idle else live.state if live else "",
+        "chain": await explain.task_chain(visit, live) if live and not is_idle else [],
+        "state": await _state(visit, info, instances),
+        "state_url": visit.url("task/step", id=instances[0].id, step=1) if instances else "",
+        "turns": turns,
+        "unread": await message_previews(visit, topic.name, _SHOWN_MESSAGES) if info.unread else [],
+        "dead_letters": await optional(dead) or [],
+    }
+
+
+async def _instances(
+    visit: Visit, info: MailboxInfo, agent: MailboxAgent | None, since_ms: int
+) -> list[TaskRecord]:
+    """Return the tasks that have served the mailbox, newest first."""
+    ids = [info.task_id] if info.task_id else []
+    if agent is not None:
+        listing = visit.client.history.list(
+            queue=agent.queue,
+            type=agent.type,
+            labels={MAILBOX_LABEL: info.name},
+            since_unix_ms=since_ms,
+            limit=_EARLIER_INSTANCES,
+            timeout_ms=BRIEFLY_MS,
+        )
+        ids += [one.id for one in page.runs] if (page := await if_available(listing)) else []
+    reads = (if_available(read_task(visit.client, one, values=False)) for one in dict.fromkeys(ids))
+    return [one for one in await asyncio.gather(*reads) if one]
+
+
+async def _state(visit: Visit, info: MailboxInfo, instances: list[TaskRecord]) -> Content | str:
+    """Return the arguments of the last restart, or why there are none to show."""
+    if info.task_id and (not instances or instances[0].id != info.task_id):
+        return f"The state is in task {info.task_id}, which could not be read."
+    if not instances:
+        return "No instance is running, and the history has none."
+    if instances[0].state != "completed":
+        first = await read_entry(visit.client, instances[0], 1)
+        if first and note_of(first) == "restart" and first.outcome:
+            return outcome_content(first.outcome)
+    return "The agent has its default state."
+
+
+def _turns(task: TaskRecord) -> Iterator[_Turn]:
+    """Yield the finished turns, oldest first. A restart ends its lease as completed."""
+    leases: list[RunAttempt] = []
+    for one in task.attempts:
+        leases.append(one)
+        if one.outcome == "completed":
+            errors = [lease.error for lease in leases if lease.outcome in ("failed", "lost")]
+            yield _Turn(task.id, "completed", one.ended_unix_ms, leases, "".join(errors[-1:]))
+            leases = []
+    if task.finished_ms and task.state != "completed":
+        yield _Turn(task.id, task.state, task.finished_ms, leases, task.error)
+
+
+async def _add_prices(visit: Visit, task_id: str, turns: list[_Turn]) -> None:
+    reading = visit.client.history.model_calls(task_id, limit=_CALLS, timeout_ms=BRIEFLY_MS)
+    calls = await if_available(reading) or []
+    cut_at = calls[0].fencing_token if len(calls) == _CALLS else 0
+    for turn in turns:
+        tokens = {lease.fencing_token for lease in turn.leases}
+        if turn.task_id == task_id and min(tokens, default=0) > cut_at:
+            turn.price = price_of([call for call in calls if call.fencing_token in tokens])
+
+
+async def _add_children(visit: Visit, task_id: str, turns: list[_Turn]) -> None:
+    """Give each finished child to the turn that started it. A task's ID and a fencing token are
+    both revisions, so they are in order even within one millisecond."""
+    own = [turn for turn in turns if turn.task_id == task_id and turn.leases]
+    listing = visit.client.history.list(
+        parent_task_id=task_id, limit=_CHILDREN, timeout_ms=BRIEFLY_MS
+    )
+    page = await if_available(listing)
+    for run in page.runs[::-1] if page else ():
+        for turn in own:
+            first = turn.leases[0]
+            is_later = run.kind != "task" or int(run.id[1:]) > first.fencing_token
+            if is_later and first.started_unix_ms <= run.submitted_unix_ms <= turn.ended_ms:
+                turn.children.append(run)
+                break

@@ -1,0 +1,1 @@
+"""What a run did: its tree of children and steps, and the contents of one step."""

@@ -1,0 +1,88 @@
+"""The contents of the step that a page has selected."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from coord.client import Client
+from coord.client.runs.input_reading import read_inputs
+from coord.web.dashboard.reading import optional
+from coord.web.dashboard.recorded import if_available
+from coord.web.dashboard.story.content import Content, arguments_content, outcome_content
+from coord.web.dashboard.story.conversation import as_text, parsed
+from coord.web.dashboard.story.records import TaskRecord, read_entry
+from coord.web.dashboard.story.spending import facts_of
+from coord.web.dashboard.story.steps import Step, note_of, verdict_of
+from coord.web.dashboard.visit import Visit
+
+_NOT_RECORDED: Final = "Not recorded. Agent(record_inputs=True) records the arguments of steps."
+_SHOWN_CALLS: Final = 10
+_TITLES: Final = {"model": "Reply", "approval": "Request", "message": "Message", "signal": "Value"}
+
+
+@dataclass(slots=True)
+class Chosen:
+    """A step in full. A section has a title, a value or why there is none, and a download."""
+
+    task: TaskRecord
+    step: Step
+    sections: list[tuple[str, Content | str, str]] = field(default_factory=list)
+    calls: list[list[str]] = field(default_factory=list)  # facts about each model call
+    notice: tuple[str, str] | None = None  # a text and its tone
+    review_url: str = ""
+
+
+async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | None:
+    """Return the contents of a step, or None if its task has just completed or restarted."""
+    entry = await optional(read_entry(visit.client, task, step.entry.number))
+    if entry is None or entry.stored_key != step.entry.stored_key:
+        return None
+    chosen = Chosen(task, step, calls=[facts_of(call) for call in step.calls[:_SHOWN_CALLS]])
+    if len(step.calls) > _SHOWN_CALLS:
+        chosen.calls.append([f"and {len(step.calls) - _SHOWN_CALLS:,} more"])
+    download = partial(visit.url, "task/step", id=task.id, step=entry.number)
+    is_model = step.kind == "model"
+    if entry.input_bytes:
+        given = await if_available(read_input(visit.client, task.id, entry.number))
+        shown: Content | str = given if isinstance(given, str) else "The input could not be read."
+        if isinstance(given, bytes):
+            shown = arguments_content(given, is_prompt=is_model)
+        chosen.sections.append(("Prompt" if is_model else "Input", shown, download(part="input")))
+    elif is_model:
+        chosen.sections.append(("Prompt", _NOT_RECORDED, ""))
+    title = _TITLES.get(step.kind, "Outcome")
+    if note_of(entry) == "failed":
+        title = "Error"
+    outcome = outcome_content(entry.outcome or entry.detail.encode(), is_reply=title == "Reply")
+    chosen.sections.append((title, outcome, download() if entry.outcome else ""))
+    if step.kind == "approval":
+        await _add_decision(visit, chosen)
+    return chosen
+
+
+async def read_input(client: Client, task_id: str, number: int) -> bytes | str:
+    """Return the arguments of a step as JSON, or why they are missing."""
+    inputs = await read_inputs(client, task_id)
+
+    def decode() -> bytes | str:
+        if (found := inputs.of(number)) is None:
+            return _NOT_RECORDED
+        if found.problem:
+            return f"The input is not available: {found.problem}."
+        return as_text(found.value).encode(errors="backslashreplace")
+
+    return await asyncio.to_thread(decode)
+
+
+async def _add_decision(visit: Visit, chosen: Chosen) -> None:
+    task, step = chosen.task, chosen.step
+    answer = await optional(read_entry(visit.client, task, step.answer)) if step.answer else None
+    if answer and isinstance(fields := parsed(answer.outcome), dict):
+        text = verdict_of(answer.outcome) + (f": {why}" if (why := fields.get("reason")) else "")
+        chosen.notice = text[0].upper() + text[1:], "ok" if fields.get("approved") else "bad"
+    elif step.note == "needs approval":
+        request_id = step.entry.signal.split(":")[1]
+        chosen.review_url = visit.url("review", task=task.id, request=request_id)

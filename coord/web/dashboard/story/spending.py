@@ -1,0 +1,83 @@
+"""The model calls of a run's tree, and their prices as text."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final
+
+from coord.client import Client
+from coord.client.history.costs import Cost, CostReport, ModelCall, caveats, dollars, price_text
+from coord.web.dashboard import formats
+from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
+from coord.web.dashboard.story.tree import Branch
+
+MAX_CALLS: Final = 10_000
+
+
+async def add_calls(client: Client, root: Branch) -> CostReport | None:
+    """Give the runs and steps of a tree their calls. Return the report for the whole run, which
+    includes descendants that the tree lacks, or None if the history cannot make one."""
+    kind, history = "task" if root.task else "workflow", client.history
+    report, calls = await asyncio.gather(
+        if_available(
+            history.cost(run_id=root.id, kind=kind, max_calls=MAX_CALLS, timeout_ms=BRIEFLY_MS)
+        ),
+        if_available(
+            history.model_calls(
+                root.id, kind=kind, descendants=True, limit=MAX_CALLS, timeout_ms=BRIEFLY_MS
+            )
+        ),
+    )
+    by_task, by_step = defaultdict(list), defaultdict(list)
+    for call in calls or ():
+        by_task[call.task_id].append(call)
+        by_step[call.task_id, call.fencing_token, call.step].append(call)
+    for run in root.walk():
+        if run.task is None:
+            continue
+        run.calls = [one for one in by_task[run.id] if one.fencing_token > run.restart_token]
+        for step in run.steps:
+            key = run.id, step.entry.fencing_token, step.entry.key.removesuffix(" (failed)")
+            if not step.is_internal and key in by_step:
+                step.calls = by_step.pop(key)
+                step.kind = "model" if step.kind == "step" else step.kind
+    return report
+
+
+def price_of(calls: Sequence[ModelCall]) -> str:
+    """Return the price of some calls; empty if there are none."""
+    prices = [call.usd for call in calls if call.usd is not None]
+    cost = Cost(len(calls), len(calls) - len(prices), nano_usd=round(sum(prices) * 10**9))
+    return price_text(cost) if calls else ""
+
+
+def price_of_run(run: Branch, report: CostReport | None) -> str:
+    """Return the price of a run and the descendants that the tree has."""
+    runs = run.walk()
+    price = price_of([call for one in runs for call in one.calls])
+    is_partial = report is None or report.truncated or any(one.lacks_children for one in runs)
+    return f"≥ {price}" if is_partial and price.startswith("$") else price
+
+
+def summary_of(report: CostReport) -> str:
+    """Return what a total consists of."""
+    total = report.total
+    tokens = formats.counted(total.input_tokens + total.output_tokens, "token")
+    doubt = " · may be incomplete" if report.gaps or caveats(report) else ""
+    return f"{formats.counted(total.calls, 'call')} · {tokens}{doubt}"
+
+
+def facts_of(call: ModelCall) -> list[str]:
+    """Return the model, tokens, latency and price of a call."""
+    tokens = {
+        "in": call.input_tokens,
+        "cached": call.cache_read_tokens,
+        "written to cache": call.cache_write_tokens,
+        "out": call.output_tokens,
+        "reasoning": call.reasoning_tokens,
+    }
+    facts = [f"{count:,} {name}" for name, count in tokens.items() if count]
+    latency = [formats.duration(call.latency_ms)] if call.latency_ms else []
+    return [call.model or "unknown model", *facts, *latency, dollars(call.usd)]

@@ -1,0 +1,153 @@
+"""Turns journal entries into the steps that a handler's author would recognize."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from coord.client import JournalEntry, JournalState, RunAttempt
+from coord.client.history.costs import ModelCall
+from coord.client.journal_types import discarded_as, is_discarded
+from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
+from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.web.dashboard.story.conversation import parsed
+from coord.web.dashboard.timeline import Span
+
+_ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}(?=(#\d+)?$)")
+_OF_ADAPTER: Final = re.compile(r"(.+?)(?:\[[^]]+\])?#\d+@[0-9a-f]{12}")
+_TOOL: Final = re.compile(r"(?:.*\.call_)?tool:(.+)")
+_CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
+_BOOKKEEPING: Final = re.compile(
+    r"child (t\d+(-[0-9a-f]{32})?|[0-9a-f]{24,}) [a-z]+ \d+"
+    r"|(child \S+|agent_run|begin_graph):[\w-]{8,}(#\d+)?"
+    r"|needs_approval:.*@[0-9a-f]{12}|\$reply:\d+:arrived|board\..* look \d+"
+)
+# By the first field of an entry's hint. Entries with any other note are only for a replay.
+_NOTES: Final = {
+    "failed": ("failed", "bad"),
+    "cancelled": ("cancelled", "idle"),
+    "parked": ("replay differs", "bad"),
+    "resolved": ("by an operator", "wait"),
+    "fetch": ("", "ok"),
+}
+_STATES: Final = {
+    JournalState.STEP: ("step", "", "ok"),
+    JournalState.EFFECT_BEGUN: ("effect", "outcome unknown", "idle"),
+    JournalState.EFFECT_DONE: ("effect", "", "ok"),
+    JournalState.EFFECT_NOT_DONE: ("effect", "not done", "idle"),
+    JournalState.SIGNAL: ("signal", "unread", "idle"),
+    JournalState.SIGNAL_TAKEN: ("signal", "", "idle"),
+    JournalState.WAITED: ("wait", "", "wait"),
+    JournalState.TIMED_OUT: ("wait", "timed out", "wait"),
+}
+_SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
+
+
+@dataclass(slots=True)
+class Step:
+    """A journal entry as it is shown. `kind` is step, model, tool, effect, approval, message,
+    signal or wait."""
+
+    entry: JournalEntry
+    name: str
+    kind: str
+    note: str
+    span: Span
+    is_internal: bool
+    answer: int = 0  # the number of the entry with an approval's decision
+    calls: Sequence[ModelCall] = ()
+
+    @property
+    def child_id(self) -> str:
+        """The child that this step waited for, if any."""
+        return found[1] if (found := _CHILD_WAIT.fullmatch(self.entry.key)) else ""
+
+
+def note_of(entry: JournalEntry) -> str:
+    """Return what an entry says about a call, such as "failed"; empty if it is the outcome."""
+    return entry.hint.partition(";")[0]
+
+
+def steps_of(
+    from_ms: int, entries: Sequence[JournalEntry], attempts: Iterable[RunAttempt]
+) -> list[Step]:
+    """Return a step for each entry. Unless its start was recorded, a step begins at the previous
+    one, or at the start of its attempt if that is later and it is not a wait."""
+    began_ms = {one.fencing_token: one.started_unix_ms for one in attempts}
+    steps, at_ms = [_step_of(entry) for entry in entries], from_ms
+    for step in steps:
+        _, end_ms, tone = step.span
+        if step.kind != "signal" and note_of(step.entry) in ("", *_NOTES):
+            lease_ms = 0 if tone == "wait" else began_ms.get(step.entry.fencing_token, 0)
+            took_ms = step.entry.duration_ms or max(0, end_ms - max(at_ms, lease_ms))
+            step.span = Span(end_ms - took_ms, end_ms, tone)
+            at_ms = max(at_ms, end_ms)
+    _join_approvals(steps)
+    return steps
+
+
+def _step_of(entry: JournalEntry) -> Step:
+    kind, note, tone = _STATES.get(entry.state, ("step", "unknown", "idle"))
+    note, tone = _NOTES.get(note_of(entry), (note, tone))
+    name = _name_of(entry)
+    if is_discarded(entry):
+        kind, signal = discarded_as(entry)
+        name, note, tone = signal if kind == "signal" else name, "discarded", "idle"
+    elif kind == "step" and entry.signal.startswith(APPROVAL_SIGNAL):
+        kind, name = "approval", entry.signal.split(":", 2)[-1]
+    elif kind == "wait" and (entry.signal or name).startswith(MAILBOX_SIGNAL):
+        kind, name = "message", f"receive {(entry.signal or name).removeprefix(MAILBOX_SIGNAL)}"
+    elif kind == "wait" and name.startswith(REPLY_SIGNAL):
+        kind, name = "message", "receive a reply"
+    elif kind == "wait" and name.partition("#")[0] == "sleep":
+        note = ""
+    elif adapted := _OF_ADAPTER.fullmatch(name):
+        tool = _TOOL.fullmatch(adapted[1])
+        kind, name = ("tool", tool[1]) if tool else (kind, adapted[1])
+    span = Span(entry.written_unix_ms, entry.written_unix_ms, tone)
+    return Step(entry, name, kind, note, span, _is_internal(entry))
+
+
+def _name_of(entry: JournalEntry) -> str:
+    if entry.state in _SIGNALS and not is_discarded(entry):
+        return entry.signal
+    name = entry.key.removesuffix(f" ({note_of(entry)})")
+    is_hashed = is_discarded(entry) or entry.hint.split(";")[2:4] == ["step", "0"]
+    return _ARGUMENTS_HASH.sub("", name) if is_hashed else name
+
+
+def _is_internal(entry: JournalEntry) -> bool:
+    if entry.state in _SIGNALS and not is_discarded(entry):  # a wait shows the one that it took
+        return entry.state is JournalState.SIGNAL_TAKEN or entry.signal.startswith("$")
+    return note_of(entry) not in ("", *_NOTES) or bool(_BOOKKEEPING.fullmatch(entry.key))
+
+
+def _join_approvals(steps: Iterable[Step]) -> None:
+    """Make one step of a request, its decision and the wait between them."""
+    requests: dict[str, Step] = {}
+    for step in steps:
+        entry = step.entry
+        if step.kind == "approval":
+            requests[entry.signal] = step
+            step.span = Span(entry.written_unix_ms, entry.written_unix_ms, "wait")
+        elif request := requests.get(entry.signal or step.name):
+            if step.kind != "signal" and step.is_internal:
+                continue
+            step.is_internal = True
+            if entry.state in (JournalState.SIGNAL, JournalState.WAITED):
+                request.answer = entry.number
+            if not request.note:
+                request.span = request.span._replace(to_ms=entry.written_unix_ms)
+                request.note = (
+                    verdict_of(entry.detail.encode()) if step.kind == "signal" else step.note
+                )
+
+
+def verdict_of(decision: bytes) -> str:
+    """Return a stored decision in words: "approved by dana"."""
+    if not isinstance(fields := parsed(decision), dict):
+        return "decided"
+    verdict = "approved" if fields.get("approved") else "rejected"
+    return f"{verdict} by {fields['by']}" if fields.get("by") else verdict

@@ -1,0 +1,53 @@
+"""The page of a mailbox agent."""
+
+from __future__ import annotations
+
+from agentnode import Agent, Context, PermanentError
+from tests.support.dashboard import Page, dashboard
+from tests.support.showcase import HOSTILE
+
+agent = Agent()
+
+
+@agent.task()
+async def reserve(item: str) -> None: ...
+
+
+@agent.mailbox("cart")
+async def cart(ctx: Context, said: tuple[dict[str, str], ...] = ()) -> None:
+    item = await ctx.receive(returns=str)
+    if item == "jam":
+        raise PermanentError("jam is sold out")
+    await ctx.call(reserve, item)
+    if item == "gold":
+        await ctx.approve("price", item)
+    ctx.restart((*said, {"role": "user", "content": item}))
+
+
+async def test_the_state_turns_and_dead_letters_of_an_agent() -> None:
+    async with dashboard() as d:
+        d.cluster.work(agent)
+
+        async def after(*items: str) -> Page:
+            for item in items:
+                await d.cluster.client.mailboxes.send("cart/ann", item)
+                await d.cluster.advance(5)
+            return await d.get("mailbox", name="cart/ann")
+
+        page = await after("tea", HOSTILE, "jam")
+        assert page.texts(".message p") == ["tea", HOSTILE]
+        assert page.texts(".turn .badge") == ["dead", "completed", "completed"]
+        assert "jam is sold out" in page.texts("tbody tr")[0]
+        await d.press(page, "Discard")
+
+        page = await after("milk")
+        assert page.texts(".heading .badge") == ["idle"]
+        assert page.texts(".message p") == ["tea", HOSTILE, "milk"]
+        assert [row.texts("a").count("reserve") for row in page.all(".turn")] == [1, 0, 1, 1]
+        assert '"milk"' in (await d.get(page.link("reserve"))).texts("pre")
+
+        page = await after("gold", "salt")
+        assert page.texts(".card header h2")[:2] == ["Current turn", "Unread messages"]
+        turn = await d.get(str(page.all(".subtitle a.mono")[0].attrs["href"]))
+        assert turn.texts(".tree a") == ["receive cart/ann", "reserve", "price"]
+        await d.get("mailbox", name="cart/an", status=404)
