@@ -47,6 +47,7 @@ async def fetch(source: str) -> str:
 
 @agent.task()
 async def check_delivery(ctx: Context, order: int) -> str:
+    await ctx.step(fetch, f"Order {order} was delivered.", key="look_up_order")
     report = await ctx.step(fetch, f"Parcel {order} was dropped.", key="track_parcel")
     finding = says("assistant", "Damaged in transit.")
     return (await ask(ctx, [says("user", report)], finding, 0.9))["content"]
@@ -54,6 +55,7 @@ async def check_delivery(ctx: Context, order: int) -> str:
 
 @agent.task()
 async def check_policy(ctx: Context, order: int) -> str:
+    await ctx.step(fetch, "No earlier refunds.", key="read_account")
     policy = await ctx.step(fetch, "We refund damaged goods.", key="search_policy")
     finding = says("assistant", "Refund of €249.00 allowed.")
     return (await ask(ctx, [says("user", policy)], finding, 0.6))["content"]
@@ -74,7 +76,17 @@ async def resolve_ticket(
     await ctx.approve("refund", {"order": order, "letter": letter})
     await ctx.once(fetch, "paid", key="pay_refund")
     await ctx.once(fetch, "sent", key=f"send_{channel}")
+    await ctx.once(fetch, "closed", key="close_ticket")
     return letter
+
+
+@agent.task()
+async def deliberate(ctx: Context, rounds: int) -> None:
+    messages: list[Message] = []
+    for number in range(rounds):
+        messages = [*messages[-20:], says("user", f"{number}. {QUESTION}")]
+        messages.append(await ask(ctx, messages, says("assistant", LETTER), 0))
+    await ctx.approve("finish", rounds)
 
 
 @agent.mailbox("customer")

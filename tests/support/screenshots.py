@@ -64,7 +64,16 @@ def paths_of(show: Showcase) -> dict[str, str]:
 
 
 async def save_all(browser: Browser, url: str, paths: dict[str, str], folder: Path) -> None:
-    few = ("run", "mailbox", "start", "cost", "workflow-blocked", "task-running", "runs", "overview")
+    few = (
+        "run",
+        "mailbox",
+        "start",
+        "cost",
+        "workflow-blocked",
+        "task-running",
+        "runs",
+        "overview",
+    )
     for look, names in {"light": paths, "dark": few, "phone": few}.items():
         tab = await browser.tab(dark=look == "dark", phone=look == "phone")
         for name in names:
@@ -81,7 +90,7 @@ async def main(folder: Path | None) -> None:
         sample_worker(node.address) as client,
     ):
         run = f"task?id={await finished_run(client)}"
-        tab = await browser.tab(viewport={"width": 1360, "height": 860}, device_scale_factor=1.5)
+        tab = await browser.tab(viewport={"width": 1360, "height": 846}, device_scale_factor=1.5)
         await tab.open(f"{url}/{run}")
         await tab.sees(LETTER)
         image = await tab.page.screenshot()

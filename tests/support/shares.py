@@ -73,6 +73,7 @@ ON_REQUEST = (
     "tests/e2e/test_bench.py::*",
     "tests/e2e/test_chaos_run.py::test_every_nemesis_*",
     "tests/e2e/test_chaos_run.py::test_no_workflow_is_lost_*",
+    "tests/e2e/test_dashboard_long_run.py::*",
     "tests/e2e/test_erase_files.py::test_a_thousand_runs_*",
     "tests/e2e/test_examples.py::test_customers_lose_nothing_*",
     "tests/e2e/test_kill_rounds.py::*",

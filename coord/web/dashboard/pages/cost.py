@@ -7,6 +7,7 @@ from typing import Final
 
 from coord.client import Cost
 from coord.client.history.costs import caveats, dollars, price_text
+from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.web.dashboard.charts import bar_chart
 from coord.web.dashboard.run_filter import run_filter
 from coord.web.dashboard.section import Section
@@ -74,6 +75,8 @@ def _link(visit: Visit, by: str, key: str, filters: dict[str, str | None]) -> st
         return ""
     if by in ("run", "task"):
         return visit.url("find", id=key)
+    if by == f"label:{MAILBOX_LABEL}":
+        return visit.url("mailbox", name=key)
     if by == "queue":
         return visit.url("cost", **{**filters, "by": "run", "queue": key})
     labels = {**run_filter(visit, visit.now_ms).labels, by.removeprefix("label:"): key}

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from coord.client import MailboxAgent, MailboxInfo, NotFoundError, Run, RunAttempt
+from coord.client.history.costs import ModelCall, price_text
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL, SUBSCRIPTION, TOPIC_PREFIX
 from coord.web.dashboard import explain
 from coord.web.dashboard.pages.topics import dead_letter_previews, message_previews
@@ -17,7 +18,7 @@ from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.story.content import Content, outcome_content
 from coord.web.dashboard.story.records import TaskRecord, read_entry, read_task
-from coord.web.dashboard.story.spending import price_of
+from coord.web.dashboard.story.spending import MAX_CALLS, facts_of, summary_of
 from coord.web.dashboard.story.steps import note_of
 from coord.web.dashboard.visit import Visit
 
@@ -39,7 +40,7 @@ class _Turn:
     ended_ms: int
     leases: list[RunAttempt]
     error: str = ""
-    price: str = ""  # of its own model calls
+    calls: list[ModelCall] = field(default_factory=list)  # without those of its children
     children: list[Run] = field(default_factory=list)
 
     @property
@@ -65,7 +66,11 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
     is_idle = not info.task_id or (live is not None and live.waits_for == (MAILBOX_SIGNAL + name,))
     turns = [turn for one in instances for turn in [*_turns(one)][::-1]][:_SHOWN_TURNS]
     await asyncio.gather(*(_add_children(visit, one.id, turns) for one in instances))
-    await asyncio.gather(*(_add_prices(visit, one.id, turns) for one in instances))
+    await asyncio.gather(*(_add_calls(visit, one.id, turns) for one in instances))
+    labels = {MAILBOX_LABEL: name}
+    report = await if_available(
+        client.history.cost(labels=labels, max_calls=MAX_CALLS, timeout_ms=BRIEFLY_MS)
+    )
     dead = dead_letter_previews(visit, topic.name, SUBSCRIPTION, _SHOWN_MESSAGES)
     return {
         "title": name,
@@ -77,6 +82,10 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
         "state": await _state(visit, info, instances),
         "state_url": visit.url("task/step", id=instances[0].id, step=1) if instances else "",
         "turns": turns,
+        "facts_of": facts_of,
+        "cost": price_text(report.total) if report and report.total.calls else "",
+        "cost_note": summary_of(report, topic.created_unix_ms) if report else "",
+        "cost_url": visit.url("cost", by="task", label=f"{MAILBOX_LABEL}={name}"),
         "unread": await message_previews(visit, topic.name, _SHOWN_MESSAGES) if info.unread else [],
         "dead_letters": await optional(dead) or [],
     }
@@ -127,14 +136,14 @@ def _turns(task: TaskRecord) -> Iterator[_Turn]:
         yield _Turn(task.id, task.state, task.finished_ms, leases, task.error)
 
 
-async def _add_prices(visit: Visit, task_id: str, turns: list[_Turn]) -> None:
+async def _add_calls(visit: Visit, task_id: str, turns: list[_Turn]) -> None:
     reading = visit.client.history.model_calls(task_id, limit=_CALLS, timeout_ms=BRIEFLY_MS)
     calls = await if_available(reading) or []
     cut_at = calls[0].fencing_token if len(calls) == _CALLS else 0
     for turn in turns:
         tokens = {lease.fencing_token for lease in turn.leases}
         if turn.task_id == task_id and min(tokens, default=0) > cut_at:
-            turn.price = price_of([call for call in calls if call.fencing_token in tokens])
+            turn.calls = [call for call in calls if call.fencing_token in tokens]
 
 
 async def _add_children(visit: Visit, task_id: str, turns: list[_Turn]) -> None:

@@ -43,9 +43,7 @@ class TaskRecord:
     result: bytes = b""
     attempts: Sequence[RunAttempt] = ()
     charges: Mapping[str, int] = field(default_factory=dict)
-    first_entries: Sequence[JournalEntry] | None = (
-        None  # from the history; None if the cluster has the journal
-    )
+    first_entries: Sequence[JournalEntry] | None = None  # only if the history has the journal
     has_more_entries: bool = False
     has_values: bool = True
 

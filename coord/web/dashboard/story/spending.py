@@ -57,15 +57,17 @@ def price_of_run(run: Branch, report: CostReport | None) -> str:
     """Return the price of a run and the descendants that the tree has."""
     runs = run.walk()
     price = price_of([call for one in runs for call in one.calls])
-    is_partial = report is None or report.truncated or any(one.lacks_children for one in runs)
+    is_cut = any(one.lacks_children or one.has_other_children for one in runs)
+    is_partial = report is None or report.truncated or is_cut
     return f"≥ {price}" if is_partial and price.startswith("$") else price
 
 
-def summary_of(report: CostReport) -> str:
-    """Return what a total consists of."""
+def summary_of(report: CostReport, began_ms: int) -> str:
+    """Return what a total consists of. Gaps before `began_ms` cannot have affected it."""
     total = report.total
     tokens = formats.counted(total.input_tokens + total.output_tokens, "token")
-    doubt = " · may be incomplete" if report.gaps or caveats(report) else ""
+    has_gap = any(gap.to_unix_ms >= began_ms for gap in report.gaps)
+    doubt = " · may be incomplete" if has_gap or caveats(report) else ""
     return f"{formats.counted(total.calls, 'call')} · {tokens}{doubt}"
 
 

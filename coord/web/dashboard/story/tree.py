@@ -49,6 +49,7 @@ class Branch:
     refs: list[_Ref] = field(default_factory=list)
     children: list[Branch] = field(default_factory=list)
     lacks_children: bool = False
+    has_other_children: bool = False  # on its other pages
 
     def walk(self) -> list[Branch]:
         """Return this run and its descendants."""
@@ -60,7 +61,7 @@ def _belongs_elsewhere(child: Branch, parent: Branch) -> bool:
     steps = parent.steps
     if not child.finished_ms or not steps or any(one.child_id == child.id for one in steps):
         return False
-    if parent.next_after and child.from_ms > steps[-1].entry.written_unix_ms:
+    if parent.next_after and child.from_ms >= steps[-1].entry.written_unix_ms:
         return True
     if steps[0].entry.number > 1:
         return child.from_ms < steps[0].span.from_ms
@@ -91,6 +92,7 @@ class TreeReader:
             for (parent, ref), child in zip(wanted, found, strict=True):
                 if child and _belongs_elsewhere(child, parent):
                     parent.refs.remove(ref)
+                    parent.has_other_children |= child.from_ms > parent.from_ms
                 elif child:
                     parent.children.append(child)
                     level.append(child)

@@ -10,11 +10,12 @@ from typing import NamedTuple
 from coord.client.history.costs import CostReport, price_text
 from coord.web.dashboard import formats
 from coord.web.dashboard.story import spending
+from coord.web.dashboard.story.axis import Axis
 from coord.web.dashboard.story.chosen import Chosen, read_chosen
 from coord.web.dashboard.story.records import TaskRecord
 from coord.web.dashboard.story.steps import Step
 from coord.web.dashboard.story.tree import Branch, TreeReader
-from coord.web.dashboard.timeline import Span, Timeline
+from coord.web.dashboard.timeline import Span
 from coord.web.dashboard.visit import Visit
 
 
@@ -40,7 +41,7 @@ class Story:
 
     root: Branch
     rows: list[Row]
-    axis: Timeline
+    axis: Axis
     chosen: Chosen | None
     is_running: bool
     internal: int
@@ -73,12 +74,14 @@ async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str
     rows = [*_Layout(visit, url, chosen, unfolded, report).rows(root, 0)]
     # The axis of a long run covers only this page, whose bars would otherwise be too short to see.
     is_paged = (after or root.next_after) and root.steps
-    spans = [s.span for s in root.steps] if is_paged else [s for row in rows for s in row.spans]
-    from_ms = min(span.from_ms for span in spans) if is_paged else root.from_ms
+    spans = [span for row in rows for span in row.spans]
+    covered = [step.span for step in root.steps] if is_paged else spans
+    from_ms = min(span.from_ms for span in covered) if is_paged else root.from_ms
+    began_ms = root.task.submitted_ms if root.task else root.from_ms
     return Story(
         root,
         rows,
-        Timeline(from_ms, max((span.to_ms for span in spans), default=from_ms)),
+        Axis(from_ms, max((span.to_ms for span in covered), default=from_ms), spans),
         chosen,
         is_running=any(not one.finished_ms for one in runs),
         internal=sum(step.is_internal for one in runs for step in one.steps),
@@ -89,7 +92,7 @@ async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str
         first_url=url(after=None) if after else "",
         next_url=url(after=root.next_after) if root.next_after else "",
         cost=price_text(report.total) if report and report.total.calls else "",
-        cost_note=spending.summary_of(report) if report else "",
+        cost_note=spending.summary_of(report, began_ms) if report else "",
     )
 
 
@@ -121,6 +124,8 @@ class _Layout:
             note = f"{note} · latest turn".removeprefix(" · ")
         tone = "bad" if run.state == "parked" else formats.tone(run.state)
         key, cost = f"{kind} {run.id}", spending.price_of_run(run, self.report)
+        if not depth and not run.restart_token and self.report and self.report.total.calls:
+            cost = "≥ " * self.report.truncated + price_text(self.report.total)
         yield Row(key, depth, kind, run.name, page if depth else "", note, tone, run.spans, cost)
         for _, rows in sorted(self._inside(run, depth + 1), key=lambda group: group[0]):
             yield from rows

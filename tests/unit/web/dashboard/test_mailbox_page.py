@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from agentnode import Agent, Context, PermanentError
+from coord.integrations.usage import charge_usage, set_price
 from tests.support.dashboard import Page, dashboard
 from tests.support.showcase import HOSTILE
 
+set_price("cart-model", input=10, output=0)
 agent = Agent()
 
 
 @agent.task()
-async def reserve(item: str) -> None: ...
+async def reserve(ctx: Context, item: str) -> None:
+    charge_usage(ctx, None, {"input_tokens": 1_000, "output_tokens": 0}, model="cart-model")
 
 
 @agent.mailbox("cart")
@@ -19,6 +22,9 @@ async def cart(ctx: Context, said: tuple[dict[str, str], ...] = ()) -> None:
     if item == "jam":
         raise PermanentError("jam is sold out")
     await ctx.call(reserve, item)
+    charge_usage(
+        ctx, None, {"input_tokens": len(said) + 10, "output_tokens": 0}, model="cart-model"
+    )
     if item == "gold":
         await ctx.approve("price", item)
     ctx.restart((*said, {"role": "user", "content": item}))
@@ -44,6 +50,9 @@ async def test_the_state_turns_and_dead_letters_of_an_agent() -> None:
         assert page.texts(".heading .badge") == ["idle"]
         assert page.texts(".message p") == ["tea", HOSTILE, "milk"]
         assert [row.texts("a").count("reserve") for row in page.all(".turn")] == [1, 0, 1, 1]
+        assert [one.split(" · ")[1] for one in page.texts(".turn p")] == ["12 in", "11 in", "10 in"]
+        assert "$0.0303" in page.texts(".stat strong")
+        assert "$0.0303" in (await d.get(page.link("Model cost"))).texts(".stat strong")
         assert '"milk"' in (await d.get(page.link("reserve"))).texts("pre")
 
         page = await after("gold", "salt")

@@ -121,7 +121,7 @@ async def test_a_task_separates_waiting_from_running_also_after_it_is_purged() -
             assert ("from the history" in page.text) is is_purged
             stats = stats_of(page)
             assert (stats["Waiting"], stats["Running"]) == ("1 min 50 s", "30 s")
-            assert stats["Cost: tokens"] == "1,200"
+            assert stats["Charged: tokens"] == "1,200"
             assert page.texts(".timeline tbody td.num")[1:] == ["20 s"]
             assert page.texts("summary.error") == ["timed out"]
             assert '{ "price" : 1.10 }' in page.texts("pre")

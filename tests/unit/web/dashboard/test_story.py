@@ -49,6 +49,12 @@ async def spread(ctx: Context, width: int, depth: int) -> None:
         await asyncio.gather(*(ctx.call(spread, width, depth - 1) for _ in range(width)))
 
 
+@agent.task()
+async def serial(ctx: Context, topics: str) -> None:
+    for topic in topics:
+        await ctx.call(draft, topic)
+
+
 def outline(page: Page) -> list[str]:
     return ["." * len(one.all("i")) + one.text for one in page.all(".tree .name")]
 
@@ -62,7 +68,9 @@ async def test_a_run_reads_the_same_while_it_waits_and_after_it_is_purged() -> N
         children = [".writing", "..draft", "...ask"]
         assert outline(page) == ["publish suspended", *children, ".release needs approval"]
         assert "Review" in (await d.get(page.link("release"))).texts("section.card .card-body a")
-        await d.cluster.client.tasks.decide(run.task_id, "release", approve=False, by="eve", reason="no")
+        await d.cluster.client.tasks.decide(
+            run.task_id, "release", approve=False, by="eve", reason="no"
+        )
         await run.result()
 
         for is_purged in (False, True):
@@ -81,6 +89,33 @@ async def test_a_run_reads_the_same_while_it_waits_and_after_it_is_purged() -> N
         entries = (await d.cluster.client.history.get(run.task_id)).steps
         unfolded = outline(await d.get("task", id=run.task_id, internal=1))
         assert sum(one[0] == "." != one[1] for one in unfolded) == len(entries) + 1
+
+
+async def test_a_long_wait_leaves_space_for_the_steps() -> None:
+    async with dashboard() as d:
+        d.cluster.work(agent)
+        run = await publish.submit("tides")
+        await d.cluster.advance(600)
+        await d.cluster.client.tasks.decide(run.task_id, "release", approve=True)
+        await run.result()
+        page = await d.get("task", id=run.task_id)
+        pause, call = page.all(".tree .selected rect")
+        assert (call.attrs["x"], call.attrs["width"]) == ("0.00%", "76.92%")
+        assert (pause.attrs["x"], pause.attrs["width"]) == ("76.92%", "23.08%")
+        assert "Not to scale" in page.text
+
+
+async def test_each_child_is_on_one_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tree, "STEPS_PER_PAGE", 2)
+    async with dashboard() as d:
+        d.cluster.work(agent)
+        run = await serial.submit("abcd")
+        await run.result()
+        first = await d.get("task", id=run.task_id)
+        for page, topic in ((first, "b"), (await d.get(first.link("Next page")), "d")):
+            assert outline(page) == ["serial", *[".draft", "..ask"] * 2]
+            assert page.texts(".from-user p") == [topic]
+            assert page.texts(".tree .cost")[0] == "$0.0600"
 
 
 @pytest.mark.slow
