@@ -39,7 +39,7 @@ def arguments_content(data: bytes, *, is_prompt: bool = False) -> Content:
     found = {name: messages_in(one) for name, one in arguments.items()}
     if is_prompt or any(found.values()):
         for name, one in arguments.items():
-            if one and isinstance(one, str) and name != "model":
+            if one and isinstance(one, str) and name not in ("model", "node"):
                 found[name] = [said("system" if name in _SYSTEM_ARGUMENTS else name, one)]
     names = sorted(found, key=lambda name: name not in _SYSTEM_ARGUMENTS)
     return _bounded(data, [one for name in names for one in found[name]])

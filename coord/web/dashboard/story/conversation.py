@@ -82,7 +82,8 @@ def _messages_of(item: dict[str, Any]) -> list[Message]:
         return first + [
             Message(_ROLE_OF_PART.get(_kind(one), "user"), _parts(one)) for one in parts
         ]
-    if kind in ("function_call", "function_call_output", "reasoning"):
+    is_flat_part = "role" in item and kind in ("tool-call", "tool-return", "thinking")
+    if kind in ("function_call", "function_call_output", "reasoning") or is_flat_part:
         return [Message("tool" if kind in _RESULTS else "assistant", _parts(item))]
     role = item.get("role") or _ROLES.get(_kind(item))
     names = [name for name in ("content", "parts", "refusal", "tool_calls") if name in item]

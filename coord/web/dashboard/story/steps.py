@@ -18,6 +18,7 @@ from coord.web.dashboard.timeline import Span
 _ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}(?=(#\d+)?$)")
 _OF_ADAPTER: Final = re.compile(r"(.+?)(?:\[[^]]+\])?#\d+@[0-9a-f]{12}")
 _TOOL: Final = re.compile(r"(?:.*\.call_)?tool:(.+)")
+_GRAPH_TURN: Final = re.compile(r"langgraph/[0-9a-f]+/(\d{1,9})")
 _CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
 _BOOKKEEPING: Final = re.compile(
     r"child (t\d+(-[0-9a-f]{32})?|[0-9a-f]{24,}) [a-z]+ \d+"
@@ -31,6 +32,7 @@ _NOTES: Final = {
     "parked": ("replay differs", "bad"),
     "resolved": ("by an operator", "wait"),
     "fetch": ("", "ok"),
+    "observed": ("", "run"),  # a model call inside a step; only its outcome says how it ended
 }
 _STATES: Final = {
     JournalState.STEP: ("step", "", "ok"),
@@ -47,8 +49,8 @@ _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
 
 @dataclass(slots=True)
 class Step:
-    """A journal entry as it is shown. `kind` is step, model, tool, effect, approval, message,
-    signal or wait."""
+    """A journal entry as it is shown. `kind` is step, model, tool, graph, effect, approval,
+    message, signal or wait."""
 
     entry: JournalEntry
     name: str
@@ -103,6 +105,10 @@ def _step_of(entry: JournalEntry) -> Step:
         kind, name = "message", "receive a reply"
     elif kind == "wait" and name.partition("#")[0] == "sleep":
         note = ""
+    elif turn := _GRAPH_TURN.fullmatch(name):
+        kind, name = "graph", f"graph turn {int(turn[1]) + 1}"
+    elif note_of(entry) == "observed":
+        kind, name = "model", name.partition("#")[0]
     elif adapted := _OF_ADAPTER.fullmatch(name):
         tool = _TOOL.fullmatch(adapted[1])
         kind, name = ("tool", tool[1]) if tool else (kind, adapted[1])

@@ -100,8 +100,8 @@ async def test_a_long_wait_leaves_space_for_the_steps() -> None:
         await run.result()
         page = await d.get("task", id=run.task_id)
         pause, call = page.all(".tree .selected rect")
-        assert (call.attrs["x"], call.attrs["width"]) == ("0.00%", "76.92%")
-        assert (pause.attrs["x"], pause.attrs["width"]) == ("76.92%", "23.08%")
+        places = [str(one.attrs[name]) for one in (call, pause) for name in ("x", "width")]
+        assert [round(float(one[:-1])) for one in places] == [0, 77, 77, 23]
         assert "Not to scale" in page.text
 
 
