@@ -118,3 +118,14 @@ def may_park_later(ctx: BaseContext, why: Callable[[], str]) -> None:
     """Let an offline replay ask why a step that it does not run may call `park`, if one may."""
     if isinstance(ctx._run, DryRun) and parks_on_change(ctx):
         ctx._run.doubts.append(why)
+
+
+def is_from_file(ctx: BaseContext) -> bool:
+    """Return whether the outcomes come from an exported file, which must not choose any code."""
+    return isinstance(ctx._run, DryRun) and ctx._run.is_from_file
+
+
+def note_read(ctx: BaseContext, key: str) -> None:
+    """Note that the adapter reads a step from `recorded_steps`, and will not call it again."""
+    if isinstance(ctx._run, DryRun):
+        ctx._run.read_keys.add(key)

@@ -26,7 +26,7 @@ from coord.client.transport.read_only import on_refused_write
 
 _EVER_MS: Final = 366 * 86_400_000
 _WRITES: Final = "the handler writes to the cluster outside a step, which a replay refuses"
-_NO_BAGGAGE: Final = "(replayed without its baggage, which needs the right to work on the queue)"
+_NO_BAGGAGE: Final = "(replayed without baggage, which readers and the run history do not get)"
 _READS: Final = "the handler uses ctx.client outside a step, and a file has no cluster"
 
 

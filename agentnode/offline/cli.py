@@ -50,6 +50,15 @@ def replay(
         str,
         typer.Argument(metavar="ID|FILE", help="Task id, or a file from 'coord task export'"),
     ],
+    turns_back: Annotated[
+        int,
+        typer.Option(
+            "--turns-back",
+            metavar="N",
+            min=0,
+            help="Replay an earlier turn of a mailbox agent; 1 is the last finished one",
+        ),
+    ] = 0,
     output: Output = "table",
     endpoints: Endpoints = "",
     credentials: Credentials = None,
@@ -64,7 +73,9 @@ def replay(
 
     if re.fullmatch("t[0-9]+", source):
         nodes = _read_from(endpoints, credentials, token, namespace)
-        work = partial(commands.replay_task, task_id=source, endpoints=nodes)
+        work = partial(commands.replay_task, task_id=source, turns_back=turns_back, endpoints=nodes)
+    elif turns_back:
+        stop(EXIT_USAGE, "a file has only one turn: pass --turns-back to `coord task export`")
     else:
         work = partial(commands.replay_file, path=os.path.abspath(source))
     try:

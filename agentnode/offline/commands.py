@@ -41,10 +41,10 @@ async def replay_file(registry: Registry, path: str) -> Answer:
     return await _replay(registry, recording, None)
 
 
-async def replay_task(registry: Registry, task_id: str, endpoints: str) -> Answer:
+async def replay_task(registry: Registry, task_id: str, turns_back: int, endpoints: str) -> Answer:
     """Replay a run of the cluster. Raises RecordingError or CoordError."""
     async with _client(endpoints) as client:
-        return await _replay(registry, await read_recording(client, task_id), client)
+        return await _replay(registry, await read_recording(client, task_id, turns_back), client)
 
 
 async def _replay(registry: Registry, recording: Recording, client: Client | None) -> Answer:

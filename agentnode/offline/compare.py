@@ -151,7 +151,7 @@ class _Comparison:
             entry = self._missing[0]
             reason = f"the code calls {first}, but entry {entry.number} is {name_in(entry)}"
             return Difference(reason, entry.number)
-        if self._recording.state == "completed":
+        if self._recording.has_result:
             return Difference(f"the code calls {first}, but the run completed without it")
         if self._recording.state == "suspended" and not self._has_reached_its_wait():
             return Difference(f"the code calls {first}, but the run is suspended in another wait")
@@ -159,7 +159,7 @@ class _Comparison:
 
     def _was_next(self, made: Made, entry: JournalEntry) -> bool:
         is_step = made.call.kind is Kind.STEP
-        return is_step and (entry in self._missing or self._recording.state == "completed")
+        return is_step and (entry in self._missing or self._recording.has_result)
 
     def _has_reached_its_wait(self) -> bool:
         left, waits = self._recording.claim.handover, self._run.unrecorded
@@ -173,7 +173,7 @@ class _Comparison:
             raise RecordingError(f"the code replays up to entry {omitted.number}, but {lack}")
         if isinstance(outcome, Failed):
             first, *frames = outcome.error.split("\n")
-            if recording.state == "completed" or first not in recording.error:
+            if recording.has_result or first not in recording.error:
                 return Difference(f"the code raises {first}", 0, tuple(frames))
         if self._missing:
             entry = self._missing[0]
@@ -181,25 +181,32 @@ class _Comparison:
             return Difference(reason, entry.number)
         if recording.state == "suspended" and isinstance(outcome, Done | Restarted):
             return Difference("the code ends without the wait in which the run is suspended")
-        if recording.state != "completed":
-            return None
-        if not isinstance(outcome, Done):
-            return Difference("the code does not return, but the run completed")
-        if recording.result == TOO_LARGE_TO_SHOW:
-            raise RecordingError(f"the code replays every call, but {not_kept('the result')}")
-        diff = diff_of({"result": value_in(recording.result)}, {"result": value_in(outcome.result)})
-        return Difference("the code returns another result", 0, diff) if diff else None
+        return self._other_result() if recording.has_result else None
+
+    def _other_result(self) -> Difference | None:
+        recorded = self._recording.result
+        match self._outcome, self._recording.state:
+            case Done(result=now), "completed":
+                verb, what = "returns", "result"
+            case Restarted(state=now), "restarted":
+                verb, what = "restarts with", "state"
+            case _, state:
+                return Difference(f"the run {state}, but the code ends in another way")
+        if recorded == TOO_LARGE_TO_SHOW:
+            raise RecordingError(f"the code replays every call, but {not_kept(f'the {what}')}")
+        diff = diff_of({what: value_in(recorded)}, {what: value_in(now)})
+        return Difference(f"the code {verb} another {what}", 0, diff) if diff else None
 
     def _ending(self) -> str:
         match self._outcome:
             case None:
                 return "reads the input. The run has recorded no call yet"
-            case Done() if self._recording.state == "completed":
+            case Done() if self._recording.has_result:
                 return "returns the recorded result"
-            case Done():
-                return "then returns"
-            case Restarted():
-                return "then restarts"
+            case Restarted() if self._recording.has_result:
+                return "restarts with the recorded state"
+            case Done() | Restarted():
+                return "then ends"
             case Failed(error):
                 return f"fails as the run did:\n{error}"
         return f"stops at {', '.join(map(str, self._run.unrecorded[:3]))}, where the journal ends"

@@ -38,8 +38,9 @@ def not_replayed(
     history = run.history
     entries = [one for one in recording.journal if not is_discarded(one)]
     past = run.guard.past if run.guard else Past(entries, history, recording.claim)
-    taken, steps = {one.slot.key for one in run.made}, _Steps(run, replayed, past)
-    is_in_step = recording.state not in ("completed", "suspended") and any(
+    taken = run.read_keys.union(one.slot.key for one in run.made)
+    steps = _Steps(run, replayed, past)
+    is_in_step = recording.state not in ("completed", "restarted", "suspended") and any(
         one.call.kind is not Kind.WAIT for one in run.unrecorded
     )
     for (kind, key), (position, entry) in sorted(history.outcomes.items(), key=lambda o: o[1][0]):
@@ -48,8 +49,8 @@ def not_replayed(
             continue
         fact = None if address is None else past.facts.get(address.scope)
         if fact is not None and fact.source:
-            is_expected = fact.is_open and not (fact.marks.scope or fact.is_optional)
-            if is_expected and fact.slot.scope not in past.off_path:
+            is_expected = fact.is_open and not (fact.marks.scope or fact.slot.dropped)
+            if is_expected and fact.slot.scope not in run.off_path:
                 # Later code may have run a changed step again, and left this outcome behind.
                 yield entry, fact.source == past.source or position > run.replayed_to
         elif not run.has_resumed:
@@ -66,6 +67,8 @@ class _Steps:
             if made.call.kind is not Kind.WAIT and not (made.call.internal or entry.signal)
         }
         self._positions = sorted(self._found)
+        # The branches inside a step may outlive its failure.
+        self._failed = [at for at, (made, _) in self._found.items() if made.slot.failure]
         self._is_sequential = not any(made.origin.branch for made, _ in replayed)
         self._is_unchanged = past.source == run.source
 
@@ -76,9 +79,10 @@ class _Steps:
         if self._is_sequential:
             earlier, later = earlier[-1:], later[:1]
         effects = [one for one in earlier if self._found[one][0].call.kind is Kind.EFFECT]
+        failed = [one for one in self._failed if one < position]
         return any(
             self._is_unchanged or _overlaps(entry, inner) or _may_use_context(made.call)
-            for made, entry in map(self._found.__getitem__, later + effects)
+            for made, entry in map(self._found.__getitem__, later + effects + failed)
         )
 
 

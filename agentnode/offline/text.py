@@ -49,6 +49,9 @@ def _replay_lines(recording: Recording, found: Replayed) -> Iterator[str]:
     yield from f"Match: the code replays {counted(len(calls), 'call')} and {found.ending}".split(
         "\n"
     )
+    is_turn = any(one.hint == "restart;" for one in recording.journal[:1])
+    if is_turn and recording.state != "restarted":
+        yield "This is only the latest turn. For the one before it, pass --turns-back 1."
     if found.passed_over:
         names = [f"{name_in(one)} (entry {one.number})" for one in found.passed_over]
         yield f"Not called, so either inside a replayed step or removed: {_some(names)}"

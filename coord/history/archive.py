@@ -205,7 +205,7 @@ class ArchiveReader:
 def _merge(store: Store, page: Page) -> None:
     """The store decides what is listed: a record may have been superseded during the backup."""
     try:
-        store.merge([one._replace(is_listed=one.row[6] is not None) for one in page.records])
+        store.merge([one._replace(is_listed=bool(one.row[8])) for one in page.records])
     except ERRORS as error:
         raise OSError(0, f"run history: {error}") from error
 

@@ -11,7 +11,7 @@ import structlog
 
 from coord.codec.values import ref_packer
 from coord.core.base.request import Event
-from coord.core.base.values import Ref
+from coord.core.base.values import Ref, Value
 from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.limits.breakers import Result
@@ -26,7 +26,7 @@ from coord.history import workflows
 from coord.history.ancestry import ancestry_of
 from coord.history.blocks import Completion, blocks_of, is_plain
 from coord.history.catalog import Gap, GapReason
-from coord.history.records import HELD, TASK, WORKFLOW, Calls, Row, sealed
+from coord.history.records import HELD, TASK, WORKFLOW, Calls, Head, Row, sealed
 from coord.history.terms import CALLS, label_terms, run_terms, term
 from coord.history.values import HeldValues
 
@@ -39,7 +39,8 @@ _STATE_NAMES: Final = {state: state.name.lower() for state in TaskState}
 _TIMEOUTS: Final = (Cause.ATTEMPT_TIMEOUT, Cause.NO_PROGRESS)
 _SUCCESS: Final = Result.SUCCESS
 _CHANGED: Final = WorkflowEvent.CHANGED
-_OUTCOME: Final = 5  # the position in a `LeaseEnd`
+_TOKEN: Final = 2  # positions in a `LeaseEnd`
+_OUTCOME: Final = 5
 
 log = structlog.get_logger("coord.history")
 
@@ -62,6 +63,8 @@ class Capture:
         self._ended: tuple[Task, int, str, list[Any]] | None = None
         self._completions: list[Completion] = []  # of plain tasks, in the current entry
         self._completing: Task | None = None  # the last of them
+        # By fencing token: the rest of the head, and the body, of a lease that ends a turn.
+        self._turns: dict[int, tuple[tuple[Any, ...], tuple[Any, ...]]] = {}
         self._has_failed = False
         self.observe(state)
 
@@ -115,6 +118,11 @@ class Capture:
             task, _, _, end = self._ended
             end[0], end[_OUTCOME] = task.attempt, "suspended"
 
+    def task_restarting(self, task: Task, state: Value) -> None:
+        """See `Recorder.task_restarting`. Only agents that record inputs pay for their turns."""
+        if self._history.records(task.queue) and task.flow is None:
+            self._guarded(self._note_turn, task, state)
+
     def models_called(self, task: Task, token: int, calls: list[ReportedCall]) -> None:
         """See `Recorder.models_called`."""
         if self._history.records(task.queue):
@@ -135,6 +143,8 @@ class Capture:
         can change them after their end."""
         if self._ended is not None:
             self._guarded(self._add_lease)
+        if self._turns:
+            self._turns.clear()
         if self._completions:
             completions, self._completions, self._completing = self._completions, [], None
             self._guarded(self._add_blocks, completions)
@@ -176,6 +186,14 @@ class Capture:
             from_ms = self.gaps.pop().from_ms
         self.gaps.append(Gap(from_ms, to_ms, reason, self._ctx.revision))
 
+    def _note_turn(self, task: Task, state: Value) -> None:
+        if any(entry.input for entry in self._journal.entries.of(task.serial)):
+            times, steps = (task.submitted_wall_ms, self._ctx.wall_ms), self._steps_of(task.serial)
+            self._turns[task.token] = (
+                ("", task.type, task.labels, "", *times, task.attempt),
+                (task.payload, state, "", steps, None, None, task.options.payload_form),
+            )
+
     def _add_lease(self) -> None:
         assert self._ended is not None
         (task, revision, error, end), self._ended = self._ended, None
@@ -183,7 +201,12 @@ class Capture:
         terms = [term(namespace, "queue", queue)]
         if task.flow is not None:
             terms += workflows.terms_within(self._flows, task.flow.workflow)
-        self._add((revision, task.serial, namespace, queue, end), " ".join(terms), error, None)
+        rest, body = self._turns.pop(end[_TOKEN], ((), None))
+        head: tuple[Any, ...] = (revision, task.serial, namespace, queue, end, *rest)
+        if body is not None:
+            terms += [term(namespace, "turns"), *label_terms(namespace, Head(*head).labels)]
+        key = revision, task.serial, self._ctx.wall_ms
+        self._add_row(key, " ".join(terms), error, head, body, ())
 
     def _add_calls(self, task: Task, token: int, calls: list[ReportedCall]) -> None:
         ctx, (namespace, queue) = self._ctx, task.queue

@@ -33,10 +33,12 @@ def in_namespace(segment: Segment, namespace: str, revision: int) -> list[int]:
 
 
 def callers(segment: Segment, erasure: Erasure, revision: int) -> list[int]:
-    """Return the serials of the tasks whose model calls an erasure selects by label or namespace.
-    The history need not have the end of these tasks."""
+    """Return the serials of the tasks whose model calls or turns an erasure selects by label or
+    namespace. The history need not have the end of these tasks."""
     query = " AND ".join([term(erasure.namespace, "calls"), *erasure.terms])
     serials, last = set[int](), revision if erasure.terms or erasure.everything else 0
+    turns = " AND ".join([term(erasure.namespace, "turns"), *erasure.terms])
+    serials.update(segment.serials(turns, last))
     while last > 0:
         reports, lowest = segment.calls(query, 1, last, _AT_ONCE)
         serials.update([one.serial for one in reports])

@@ -65,7 +65,8 @@ class LeaseEnd(NamedTuple):
 
 class Head(NamedTuple):
     """The summary of a record. A workflow has no `queue`, and a lease alone has no `state`. `lease`
-    is a `LeaseEnd`."""
+    is a `LeaseEnd`. A lease with `finished_ms` has ended a turn, and has a `TaskBody` whose result
+    is the next turn's state."""
 
     revision: int
     serial: int
@@ -144,8 +145,8 @@ class WorkflowBody(NamedTuple):
 
 Row = tuple[int, int, int, str, str, bytes, bytes | None, bytes, Sequence[int]]
 """A record on its way to the store: its revision, serial, time, search terms and error, its sealed
-head and body, its `HELD` values, and the serials of its runs. A lease alone has neither a body nor
-a run. A block (see `coord.history.blocks`) has several runs, and its serial is their lowest."""
+head and body, its `HELD` values, and the serials of its runs. A lease alone has no run.
+A block (see `coord.history.blocks`) has several runs, and its serial is their lowest."""
 
 
 class Copied(NamedTuple):

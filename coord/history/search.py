@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from coord.core.workflows.queries.views import WorkflowInfo
-from coord.history.records import WORKFLOW, Head, WorkflowBody
+from coord.history.records import WORKFLOW, Head, LeaseEnd, WorkflowBody
 from coord.history.segment import Conditions, Segment, Stored
 from coord.history.store import Store
 from coord.history.terms import Filter, folded, query_of, term
@@ -46,6 +46,26 @@ def find_task(store: Store, namespace: str, serial: int, since_ms: int) -> Found
     attempts that led to it."""
     found = _find(store, namespace, serial, since_ms)
     return found if found.records and found.records[0].head.queue else Found([])
+
+
+def find_turn(store: Store, found: Found, back: int, since_ms: int) -> Found:
+    """Return one of a task's turns as a run. The last one that has restarted is 1 `back`."""
+    ends = [
+        one
+        for one in found.records
+        if one.head.lease
+        and not one.head.state
+        and LeaseEnd(*one.head.lease).outcome == "completed"
+    ]
+    if back > len(ends) or ends[back - 1].head.finished_ms < max(1, since_ms):
+        return Found(found.records)
+    turn = ends[back - 1]
+    revision, run = turn.head.revision, turn._replace(head=turn.head._replace(state="restarted"))
+    for extent, segment in store.newest_first():
+        is_here = store.attempt(extent, segment.revisions, revision, revision)
+        if is_here and (body := store.attempt(extent, segment.body, revision)):
+            return Found([turn], run, body)
+    return Found(found.records)
 
 
 def find_workflow(store: Store, namespace: str, workflow_id: str, since_ms: int) -> Found:

@@ -161,13 +161,19 @@ class Segment:
     def keep_newest(self, serials: Iterable[int], newer: set[int]) -> None:
         """List only the newest record of each of these runs, and none of those in `newer`. Add the
         runs that this segment has to `newer`."""
+        wanted = _set(serials)
         query = f"""
             SELECT group_concat(revision || ' ' || serial) FROM records
-            WHERE serial IN {_set(serials)} AND length(body)
+            WHERE serial IN {wanted} AND length(body)
         """
         found = [tuple(map(int, item.split())) for item in _items(self._one(query))]
+        query = f"""
+            SELECT group_concat(revision || ' ' || hex(head)) FROM records
+            WHERE serial IN {wanted} AND length(body) AND NOT listed
+        """
+        turns = {key for key, head in _numbered(self._one(query)) if not _has_runs(unsealed(head))}
         superseded = []
-        for revision, serial in sorted(found, reverse=True):
+        for revision, serial in sorted([one for one in found if one[0] not in turns], reverse=True):
             if serial in newer:
                 superseded.append(revision)
             newer.add(serial)
@@ -336,6 +342,14 @@ class Segment:
         reports = [Calls(*unsealed(_unhexed(head))) for head in _items(found)]
         return sorted(reports, reverse=True), lowest if count == most else 0
 
+    def serials(self, terms: str, last: int) -> list[int]:
+        """Return the serials of all records up to a revision that match a query for terms."""
+        query = """
+            SELECT group_concat(DISTINCT serial) FROM records
+            WHERE revision IN (SELECT rowid FROM terms WHERE terms MATCH ? AND rowid <= ?)
+        """
+        return [int(one) for one in _items(self._one(query, terms, last))]
+
     def _any_head(self, serial: int) -> Sequence[Head | Calls]:
         """Return the head of one record of a run, if the segment has any."""
         query = "SELECT (SELECT head FROM records WHERE serial = ? AND span < 0)"
@@ -481,11 +495,17 @@ def _copied(item: bytes, terms: Mapping[int, str]) -> Copied:
         raise DamagedError("a list of values is incomplete")
     if body:
         unsealed(body)
+    if body and _has_runs(stored):
         # A block keeps its span when the tasks at its ends are erased.
         serials = sorted({serial, serial + span, *[one.serial for one in heads_in(stored)]})
     text = error.decode(errors="replace")
     row = (revision, serial, at_ms, terms[revision], text, head, body or None, held, serials)
     return Copied(row, search, bool(listed))
+
+
+def _has_runs(stored: Any) -> bool:
+    """Return False for the head of a turn, which has a body but is not a run."""
+    return all(one.state for one in heads_in(stored))
 
 
 def _is_named(head: Head | Calls, erasure: Erasure) -> bool:

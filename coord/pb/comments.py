@@ -383,6 +383,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.GetRunRequest.offset": "Paging: `next_offset` of the previous page.",
     "coord.v1.GetRunRequest.omit_values": "Omit the input, the result and the outcomes of steps.",
     "coord.v1.GetRunRequest.task_id": "Set one of these. If several workflows had the ID, the newest is returned.",
+    "coord.v1.GetRunRequest.turns_back": "Return an earlier turn of a task that restarts; 1 = the one before its current journal. Its state is \"restarted\", and its result is the next turn's input. Only turns in which a step has recorded its input are kept.",
     "coord.v1.GetRunResponse": "Later pages continue `attempts`, `steps`, `nodes` and `events`, and omit `input` and `result`.",
     "coord.v1.GetRunResponse.argument_names": "For a workflow's task: the arguments that `input` combines. A positional one has no name.",
     "coord.v1.GetRunResponse.attempts": "The latest 1,000, oldest first.",

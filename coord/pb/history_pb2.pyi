@@ -135,20 +135,22 @@ class ListRunsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
-    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs")
+    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     OMIT_VALUES_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_ONLY_FIELD_NUMBER: _ClassVar[int]
     KEEP_INPUTS_FIELD_NUMBER: _ClassVar[int]
+    TURNS_BACK_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     workflow_id: str
     omit_values: bool
     offset: int
     attempts_only: bool
     keep_inputs: bool
-    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ..., keep_inputs: bool = ...) -> None: ...
+    turns_back: int
+    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ..., keep_inputs: bool = ..., turns_back: _Optional[int] = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
     __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete")

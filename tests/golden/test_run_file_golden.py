@@ -1,5 +1,7 @@
 """Exported runs stay readable, and a damaged one gets a clear error."""
 
+import enum
+import gc
 import importlib.util
 import json
 import sys
@@ -9,7 +11,7 @@ import pytest
 
 from coord.client.runs import files
 from coord.testing import replay
-from tests.support.exported_app import agent, ran
+from tests.support.exported_app import OutOfStockError, agent, ran
 
 GOLDEN = Path(__file__).with_name("run_v1.json")
 
@@ -75,3 +77,38 @@ def test_nothing_that_the_file_names_is_imported_or_called(tmp_path, monkeypatch
     with pytest.raises(AssertionError, match="cannot be rebuilt"):
         replay(agent, edited(tmp_path, "tests.support.exported_app:OutOfStockError", name))
     assert not Path("tea").exists()
+
+
+def note(*arguments):
+    ran.append("hook")
+    return "tea"
+
+
+class Colour(enum.Enum):
+    RED = 1
+    _missing_ = classmethod(note)
+
+
+class SetterError(OutOfStockError):
+    colour = property(note, note)
+
+
+class HookedError(SetterError):
+    __str__ = __repr__ = __del__ = __getattr__ = __setattr__ = __init_subclass__ = note
+
+
+@pytest.mark.parametrize("kind", [SetterError, HookedError])
+def test_an_exception_is_caught_by_its_class_but_none_of_its_methods_runs(tmp_path, kind):
+    document = json.loads(GOLDEN.read_bytes())
+    del document["sha256"]
+    entry = document["run"]["journal"][0]
+    changes = {
+        "types": [f"{__name__}:{kind.__name__}"],
+        "attributes": {"colour": {"enum": [f"{__name__}:Colour", 2]}},
+    }
+    entry["outcome"] = json.dumps(json.loads(entry["outcome"]) | changes)
+    (path := tmp_path / "run.json").write_text(json.dumps(document), "utf-8")
+    ran.clear()
+    replay(agent, path)
+    gc.collect()
+    assert not ran

@@ -87,10 +87,15 @@ async def test_check_predicts_what_the_deploy_does(seeds):
     assert verdicts == {"continue", "parked", "undecided"}
 
 
+@pytest.mark.parametrize("seed", [193, 419, 951])
+async def test_a_replay_separates_removed_steps_from_those_that_outlived_a_failure(seed):
+    await run_edited(seed, previews=True)
+
+
 async def test_the_trials_notice_a_check_that_promises_too_much(monkeypatch):
     monkeypatch.setattr(Guard, "may_park_after", lambda *_: False)
     with pytest.raises(AssertionError, match=r"check said \['continue'"):
-        await run_edited(41, previews=True)
+        await run_edited(85, previews=True)
 
 
 def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():

@@ -36,8 +36,8 @@ async def verdicts(client, agent, **options):
 
 
 @mock.patch.object(attempt, "run_handler", _run_handler)
-async def replayed(client, agent, task_id):
+async def replayed(client, agent, task_id, turns_back=0):
     """Export a run, replay the file, and return what the command prints."""
-    data = encode_recording(await read_recording(client, task_id))
+    data = encode_recording(await read_recording(client, task_id, turns_back))
     recording = decode_recording(data.decode())
     return replay_text(recording, await compare(agent.registry, recording, None))

@@ -72,6 +72,8 @@ class DryRun(Run):
         self.seen: set[int] = set()  # the positions of the outcomes that were replayed
         self.may_park = False  # what follows the unrecorded calls may still park the run
         self.doubts: list[Callable[[], str]] = []  # see `agentnode.handler.adapters`
+        self.read_keys: set[str] = set()  # likewise
+        self.off_path: set[str] = set()  # the calls that earlier runs have left, unlike this one
         self.damage: Exception | None = None  # from reading a journal that no worker has written
         self.is_from_file = is_from_file
         self.omitted: JournalEntry | None = None  # the run stopped here, for lack of the value
@@ -86,9 +88,10 @@ class DryRun(Run):
         if not self._is_loaded:
             self._is_loaded = True
             await super().load(**options)
+            self.off_path.update(self.guard.past.off_path if self.guard else ())
 
     async def _drop_failures_of_ended_attempt(self) -> None:
-        if self._state not in ("completed", "dead", "cancelled"):  # no attempt follows these
+        if self._state in ("ready", "scheduled", "claimed", "suspended"):
             await super()._drop_failures_of_ended_attempt()
 
     async def send(self, key: str, send: Send) -> None:

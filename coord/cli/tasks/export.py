@@ -21,6 +21,15 @@ async def export(
     out: Annotated[
         str, typer.Option("--out", metavar="FILE", help="File to write; - is standard output.")
     ] = "-",
+    turns_back: Annotated[
+        int,
+        typer.Option(
+            "--turns-back",
+            metavar="N",
+            min=0,
+            help="Export an earlier turn of a mailbox agent; 1 is the last finished one.",
+        ),
+    ] = 0,
 ) -> None:
     """Write a task's input, journal and result to a file for 'agentnode replay'.
 
@@ -30,7 +39,7 @@ async def export(
 
     try:
         async with cli.client() as client:
-            recording = await read_recording(client, task_id)
+            recording = await read_recording(client, task_id, turns_back)
         data = encode_recording(recording)
     except RecordingError as error:
         raise CommandError(f"cannot export {task_id}: {error}") from None

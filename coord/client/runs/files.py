@@ -107,7 +107,9 @@ class _Handover(pydantic.BaseModel):
 
 class _Run(pydantic.BaseModel):
     task: _Task
-    state: Literal["ready", "scheduled", "claimed", "suspended", "completed", "dead", "cancelled"]
+    state: Literal[
+        "ready", "scheduled", "claimed", "suspended", "completed", "dead", "cancelled", "restarted"
+    ]
     result: _Data = b""
     error: _Text = ""
     lacks_baggage: bool = False

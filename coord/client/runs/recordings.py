@@ -3,6 +3,7 @@ large values. This claims nothing, and needs only the right to read."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import AsyncIterator
 from typing import Final, NamedTuple
@@ -42,12 +43,17 @@ class Recording(NamedTuple):
     state: str
     result: bytes = b""
     error: str = ""
-    lacks_baggage: bool = False  # its reader may not see it
+    lacks_baggage: bool = False  # its reader may not see it, or it comes from the history
     is_from_file: bool = False
 
     @property
     def journal(self) -> tuple[JournalEntry, ...]:
         return () if self.claim.handover is None else self.claim.handover.journal
+
+    @property
+    def has_result(self) -> bool:
+        """That of an earlier turn, whose state is "restarted", is the input of the next one."""
+        return self.state in ("completed", "restarted")
 
     def with_journal(self, journal: tuple[JournalEntry, ...]) -> Recording:
         """Return the same run with other entries."""
@@ -56,8 +62,10 @@ class Recording(NamedTuple):
         return self._replace(claim=self.claim._replace(handover=left))
 
 
-async def read_recording(client: Client, task_id: str) -> Recording:
-    """Return a run in any state. Raises NotFoundError or RecordingError."""
+async def read_recording(client: Client, task_id: str, turns_back: int = 0) -> Recording:
+    """Return a run in any state, or an earlier turn. Raises NotFoundError or RecordingError."""
+    if turns_back:
+        return await _earlier_turn(client, task_id, turns_back)
     try:
         info = await _get(client, task_id)
     except NotFoundError:
@@ -174,11 +182,26 @@ def not_kept(what: str) -> str:
     )
 
 
-async def _from_history(client: Client, task_id: str) -> Recording:
-    pages = await client.history._pages(history_pb2.GetRunRequest(task_id=task_id), None, None)
+async def _earlier_turn(client: Client, task_id: str, back: int) -> Recording:
+    with contextlib.suppress(NotFoundError):
+        found = await _from_history(client, task_id, min(back, 2**32 - 1))
+        if found.state == "restarted":  # an older leader returns the whole run
+            return found
+    raise RecordingError(
+        "the run history does not have that turn. It keeps a turn only if a step has recorded its"
+        " input: set Agent(record_inputs=True)"
+    )
+
+
+async def _from_history(client: Client, task_id: str, turns_back: int = 0) -> Recording:
+    request = history_pb2.GetRunRequest(task_id=task_id, turns_back=turns_back)
+    pages = await client.history._pages(request, None, None)
     first, details = pages[0], details_from(pages)
     run = details.run
-    if first.input_incomplete or details.input == TOO_LARGE_TO_SHOW:
+    given = next(
+        (one.outcome for one in details.steps[:1] if one.hint == "restart;"), details.input
+    )
+    if first.input_incomplete or given == TOO_LARGE_TO_SHOW:
         raise RecordingError(not_kept("its input"))
     attempt = max(1, run.attempt)
     claim = ClaimedTask(
@@ -191,7 +214,7 @@ async def _from_history(client: Client, task_id: str) -> Recording:
         claimed_unix_ms=run.finished_unix_ms,
         submitted_unix_ms=run.submitted_unix_ms,
     )
-    found = Recording(claim, run.state, details.result, run.error)
+    found = Recording(claim, run.state, details.result, run.error, lacks_baggage=True)
     return found.with_journal(details.steps) if details.steps else found
 
 

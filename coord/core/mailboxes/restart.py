@@ -62,6 +62,8 @@ def restart_task(
     )
     if refused is not None:
         return refused
+    if tasks.recorder is not None:
+        tasks.recorder.task_restarting(task, state)
     output = output_after_restart(ctx, tables, task)
     old = remove_journal(ctx, tables, task)
     kept = _signals_after_restart(old, task.token) + output

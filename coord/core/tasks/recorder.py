@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from coord.core.base.context import Context
+from coord.core.base.values import Value
 from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.records import Lease, Task
 
@@ -23,6 +24,10 @@ class Recorder(Protocol):
 
     def task_suspended(self) -> None:
         """The lease that has just ended did so because its handler waits."""
+        ...
+
+    def task_restarting(self, task: Task, state: Value) -> None:
+        """A task is about to replace its journal with this state. `lease_ended` follows."""
         ...
 
     def models_called(self, task: Task, token: int, calls: list[ReportedCall]) -> None:

@@ -22,6 +22,7 @@ from langgraph.types import Command
 from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from agentnode.handler.adapters import (
     distinct_steps,
+    is_from_file,
     is_kept,
     is_offline,
     may_park_later,
@@ -38,6 +39,7 @@ from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionErr
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
 from coord.integrations.langgraph.prompts import PromptRecorder
 from coord.integrations.langgraph.saver import CoordSaver
+from coord.integrations.langgraph.serializer import DeclaredSerializer
 from coord.integrations.langgraph.usage import UsageRecorder
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
@@ -111,7 +113,8 @@ async def run_graph(
             if named is None and not is_offline(ctx):
                 await saver.adelete_thread(thread)
             form, data = turn["output"]
-            return saver.serde.loads_typed((form, base64.b64decode(data)))
+            serde = DeclaredSerializer(graph) if is_from_file(ctx) else saver.serde
+            return serde.loads_typed((form, base64.b64decode(data)))
         answers, run.asking_code = {}, turn.get("code")
         for question in turn["interrupts"]:
             run.questions[question["id"]] = question["value"]

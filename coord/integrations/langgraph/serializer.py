@@ -17,6 +17,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 import ormsgpack
+from langgraph._internal._serde import build_serde_allowlist
 from langgraph.checkpoint.serde import jsonplus
 from langgraph.checkpoint.serde._msgpack import SAFE_MSGPACK_TYPES
 from pydantic import BaseModel
@@ -101,6 +102,24 @@ class SafeSerializer(jsonplus.JsonPlusSerializer):
                 )
             _check_arguments(kind, call)
         return frozenset(call.name for call in calls)
+
+
+class DeclaredSerializer(SafeSerializer):
+    """Reads an exported run. Even a data class has validators and default factories, so this
+    rebuilds only messages and the classes that the graph's state or its saver declares."""
+
+    def __init__(self, graph: Any) -> None:
+        listed = getattr(graph.checkpointer.serde, "_listed", ())
+        super().__init__([*listed, *build_serde_allowlist(channels=graph.channels)])
+
+    def _checked_names(self, calls: set[_Call]) -> frozenset[Name]:
+        for name in {call.name for call in calls} - self._listed:
+            if not name[0].startswith(_DATA_MODULES):
+                raise TypeError(
+                    f"the exported run contains {'.'.join(name)!r}, which the graph's state does"
+                    " not declare: if you trust it, list it in CoordSaver(types=[...])"
+                )
+        return super()._checked_names(calls)
 
 
 def _check_arguments(kind: Any, call: _Call) -> None:

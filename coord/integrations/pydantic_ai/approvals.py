@@ -17,7 +17,7 @@ from pydantic_ai.durable_exec import JSON_CODEC
 from pydantic_ai.exceptions import ApprovalRequired, SkipToolExecution
 from pydantic_ai.external_events import ExternalEventError
 
-from agentnode.handler.adapters import park
+from agentnode.handler.adapters import may_park_later, note_read, park
 from coord.integrations.agent_steps import AgentSteps, digest
 from coord.integrations.pydantic_ai.decisions import FIELDS, Asker, collect, signal_of
 
@@ -44,12 +44,15 @@ class Approvals:
         self._decided: set[str] = set()  # the IDs of this turn's calls that have their decision
         self._finished: set[str] = set()  # and of those that ran before they needed one
         self._requests: dict[str, list[_Request]] = {}
+        self._doubts: dict[str, str] = {}  # by key: calls that an answer may yet park
+        may_park_later(steps.ctx, lambda: next(iter(self._doubts.values()), ""))
         turn = ""
         for key, data in steps.recorded.items():
             if _MODEL_REQUEST in key:
                 turn = key
             elif signal_of(key).encode() in data and (record := json.loads(data))["calls"]:
                 request = _Request(record, list(record["calls"]), record["answer"])
+                note_read(steps.ctx, key)
                 # Release 0.3.0 did not record the turn.
                 self._requests.setdefault(record.get("turn", turn), []).append(request)
 
@@ -103,11 +106,17 @@ class Approvals:
     async def _enforce(self, request: _Request, ctx: RunContext[Any], key: str) -> bool:
         """Return whether a request approves a call, and raise if it denies it."""
         seconds = request.record.get("timeout_s")
+        self._doubts[key] = (
+            f"tool {ctx.tool_name!r} no longer needs an approval, but a request is open. The run is"
+            " parked if the answer changes the call"
+        )
         try:
             answer = await self._answer(request, None, seconds and timedelta(seconds=seconds))
         except ExternalEventError as error:
+            del self._doubts[key]
             denial = ToolDenied(f"No decision on this tool call arrived: {error}")
             raise SkipToolExecution(denial) from None
+        del self._doubts[key]
         results = JSON_CODEC.load(DeferredToolResults, answer)
         decision = results.approvals.get(ctx.tool_call_id)
         if decision is False or isinstance(decision, ToolDenied):

@@ -163,6 +163,7 @@ async def test_only_approved_calls_run(cluster, framework, case):
     desk = await Desk(script, old).start(cluster, framework)
     await desk.answer(*early)
     desk.tools = new
+    assert (await checked(cluster.client, desk.app)).is_safe
     await desk.answer(*late)
     assert await desk.outcome() == (asked, ran)
 
@@ -214,6 +215,7 @@ async def test_a_decision_that_the_handler_waits_for_itself(cluster, verdict):
 async def test_an_ungated_call_does_not_run_with_arguments_that_were_overridden(cluster):
     desk = await Desk("a", "A").start(cluster, "pydantic")
     desk.tools = "a"
+    assert (await checked(cluster.client, desk.app)).counts == {"undecided": 1}
     edited = {"kind": "tool-approved", "override_args": {"turn": 7}}
     await desk.answer({"approvals": {"a0": edited}})
     task = await cluster.client.tasks.get(desk.handle.task_id)
@@ -227,6 +229,7 @@ async def test_an_ungated_call_does_not_run_with_arguments_that_were_overridden(
 async def test_a_removed_tool_parks_an_openai_run_until_it_is_restored(cluster, left):
     desk = await Desk("a b", "aB").start(cluster, "openai")
     desk.tools = left
+    assert (await checked(cluster.client, desk.app)).counts == {"parked": 1}
     await desk.answer(False)
     assert "no longer has the tool" in (await cluster.client.tasks.get(desk.handle.task_id)).parked
     desk.tools = "aB"

@@ -10,11 +10,14 @@ from tests.support.extras import needs_extra
 
 needs_extra("langgraph")
 
+from typing import Any
+
 from langchain_core.tools import tool
 from langgraph.func import entrypoint, task
 from langgraph.graph import START, StateGraph
 from langgraph.prebuilt import ToolNode
 from langgraph.types import interrupt
+from pydantic import BaseModel
 
 from agentnode import Agent, Context
 from coord.integrations.langgraph import run, run_graph
@@ -250,3 +253,26 @@ async def test_a_check_does_not_vouch_for_a_changed_graph(cluster):
     await shop.answer("yes")
     assert "returns the recorded result" in await replayed(client, shop.agent, shop.handle.task_id)
     assert shop.ran == ["review", "pay"]
+
+
+class Receipt(BaseModel):
+    total: int
+
+
+@pytest.mark.parametrize(("declared", "shown"), [(Receipt, "Match"), (Any, "does not declare")])
+async def test_an_exported_run_rebuilds_only_declared_classes(cluster, declared, shown):
+    builder, agent = StateGraph(TypedDict("Paid", {"receipt": declared})), Agent()
+
+    async def pay(state):
+        return {"receipt": Receipt(total=3)}
+
+    graph = builder.add_node(pay).set_entry_point("pay").compile()
+
+    @agent.task()
+    async def order(ctx: Context) -> int:
+        return (await run_graph(ctx, graph, {}))["receipt"].total
+
+    cluster.work(agent)
+    task = await order.submit()
+    assert await task.result() == 3
+    assert shown in await replayed(cluster.client, agent, task.task_id)

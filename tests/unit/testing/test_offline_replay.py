@@ -7,12 +7,19 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext
-from coord.client import Client, CoordError, Credentials, Rule
-from coord.client.runs.recordings import RecordingError
+from coord.client import Client, CoordError, Credentials, NotFoundError, Rule
+from coord.client.runs.reading import read_run
+from coord.client.runs.recordings import RecordingError, unfinished_tasks
 from coord.core.journal.queries import journal_of
+from coord.history.pages import PageReader, Wanted
+from coord.history.search import LAST, find_task, find_turn, list_runs
+from coord.history.store import Store
+from coord.history.terms import Filter
 from coord.testing import LocalCluster
 from tests.support import exported_app
 from tests.support.offline import checked, replayed, verdicts
+from tests.support.pages import Shell
+from tests.unit.history.test_history_store import write as write_rows
 
 ran = []
 
@@ -169,12 +176,17 @@ async def test_a_reader_replays_a_run_at_every_stage():
             await task.decide("reply")
             await task.result()
             exported_app.ran.clear()
+            kept = await read_run(reader, task.task_id)
             shown = await replayed(reader, agent, task.task_id)
             assert shown.endswith("returns the recorded result")
             await cluster.advance(hours=2)
             assert not await reader.tasks.list()
             assert await replayed(reader, agent, task.task_id) == shown
             assert not exported_app.ran
+            assert await read_run(reader, task.task_id) == kept._replace(task=None)
+            assert b"tea" in kept.input
+            with pytest.raises(NotFoundError):
+                await read_run(reader, "t999")
 
 
 @pytest.mark.parametrize(
@@ -341,3 +353,143 @@ async def test_the_input_of_a_keyed_step_is_compared_as_it_was_at_the_call(clust
     new = release(chatting("kind"), record_inputs=True)[0]
     shown = await replayed(cluster.client, new, task.task_id)
     assert "-prompt[0]: 'brief'\n  +prompt[0]: 'kind'" in shown
+
+
+async def test_a_reader_gets_neither_baggage_nor_an_erased_input():
+    def sign(op):
+        if op.kind == "submit":
+            op.baggage["token"] = "hunter2"
+        assert op.baggage["token"]
+        yield
+
+    agent, task = release(original, middleware=[sign])
+    async with LocalCluster(roles=["admin"]) as cluster:
+        admin = cluster.client
+        await admin.auth.put_user("ci", ["reader"])
+        credentials = Credentials((await admin.auth.create_token("ci")).text)
+        cluster.work(agent)
+        handle = await task.submit("Ada")
+        await cluster.advance(1)
+        async with Client(admin.endpoints, credentials=credentials) as reader:
+            for client, verdict in (admin, "continue"), (reader, "undecided"):
+                (info,) = [one async for one in unfinished_tasks(client, "default")]
+                assert ("hunter2" in str(info)) == (client is admin)
+                assert info.claim.fencing_token == info.claim.trace_seed == 0
+                assert await verdicts(client, agent) == {verdict: 1}
+            await handle.signal("sent", "yes")
+            await handle.result()
+            await admin.history.erase(handle.task_id)
+            assert "Match" in await replayed(admin, agent, handle.task_id)
+            with pytest.raises(RecordingError, match="right to work"):
+                await replayed(reader, agent, handle.task_id)
+
+
+@pytest.mark.parametrize("call", ["once", "step"])
+async def test_a_removed_call_with_a_key_differs_but_a_nested_one_does_not(cluster, call):
+    async def enclose(ctx):
+        return await getattr(ctx, call)(write, "inner", key="inner")
+
+    def mailing(sends):
+        async def handler(ctx: Context, name: str) -> None:
+            if sends:
+                await getattr(ctx, call)(write, name, key="mail")
+            await ctx.step(write, "log")
+            await ctx.step(lambda: enclose(ctx))
+            await ctx.once(lambda: ctx.step(write, "deep", key="deep"), key="last")
+
+        return handler
+
+    _, task = await started(cluster, mailing(True))
+    for sends, shown in (True, "Match"), (False, "'mail' of entry 1"):
+        new = release(mailing(sends), version="2")[0]
+        assert shown in await replayed(cluster.client, new, task.task_id)
+
+
+@pytest.mark.slow
+async def test_a_purged_run_replays_up_to_its_first_large_value(cluster):
+    def loading(tone):
+        async def handler(ctx: Context, name: str) -> None:
+            await ctx.step(write, tone)
+            ran.append(len(await ctx.step("x".center, 1_100_000)))
+
+        return handler
+
+    agent, task = await started(cluster, loading("brief"))
+    await cluster.advance(hours=2)
+    with pytest.raises(RecordingError, match="replays up to entry 2"):
+        await replayed(cluster.client, agent, task.task_id)
+    new = release(loading("kind"))[0]
+    assert "other arguments" in await replayed(cluster.client, new, task.task_id)
+    assert not ran
+
+
+def chat(tone="brief", joint=" ", *, record_inputs=True):
+    agent = Agent(record_inputs=record_inputs)
+
+    @agent.mailbox("chat")
+    async def turn(ctx: Context, said: str = "") -> None:
+        text = await ctx.receive(returns=str)
+        ctx.restart(said + joint + await ctx.step(write, f"{tone} {text}"))
+
+    return agent
+
+
+async def test_earlier_turns_replay_from_the_history_until_they_are_erased(cluster):
+    client = cluster.client
+    for text in "private", "one", "two" * 1_000:
+        async with cluster.work(chat(record_inputs=text != "private")):
+            await client.mailboxes.send("chat/ada", text)
+            await cluster.advance(5)
+    (task_id,) = [one.task_id for one in await client.tasks.list()]
+    assert not (await client.history.list()).runs
+    assert "--turns-back 1" in await replayed(client, chat(), task_id)
+    assert "with the recorded state" in await replayed(client, chat(), task_id, 1)
+    assert "another state" in await replayed(client, chat(joint=","), task_id, 1)
+    await client.tasks.cancel(task_id)
+    assert "+prompt: 'kind one'" in await replayed(client, chat("kind"), task_id, 2)
+    for back in 3, 4:
+        with pytest.raises(RecordingError, match="does not have that turn"):
+            await replayed(client, chat(), task_id, back)
+    await client.history.erase(task_id)
+    with pytest.raises(RecordingError, match="does not have that turn"):
+        await replayed(client, chat(), task_id, 1)
+
+
+async def restarting(ctx: Context, name: str) -> None:
+    if name:
+        await ctx.step(write, name)
+        ctx.restart("")
+    await ctx.wait("sent")
+
+
+async def test_a_turn_is_erased_by_label_even_if_the_end_of_its_task_was_not_recorded(cluster):
+    (agent, task), client = release(restarting, record_inputs=True), cluster.client
+    cluster.work(agent)
+    handle = await task.options(labels={"tenant": "acme"}).submit("Ada")
+    await cluster.advance(1)
+    await client.history.set_queue("default", enabled=False)
+    await handle.signal("sent")
+    await cluster.advance(hours=2)
+    assert "Match" in await replayed(client, agent, handle.task_id, 1)
+    await Shell(client.endpoints).run("coord erase --label tenant=acme --yes --wait")
+    with pytest.raises(RecordingError, match="does not have that turn"):
+        await replayed(client, agent, handle.task_id, 1)
+
+
+async def test_a_copy_of_the_history_has_a_turn_but_does_not_take_it_for_a_run(cluster):
+    _, handle = await started(cluster, broken)
+    await cluster.client.tasks.retry(handle.task_id)
+    cluster.work(release(restarting, record_inputs=True)[0])
+    await cluster.advance(1)
+    reader, page = PageReader(), None
+    while page is None:
+        page = await cluster._server.history.read(
+            lambda one: reader.read(Wanted(0, 2**60, LAST), one)
+        )
+    assert all(one.is_listed == bool(one.row[8]) for one in page.records)
+    with contextlib.closing(Store(None)) as copy:
+        write_rows(copy)
+        copy.merge(page.records)
+        (run,) = list_runs(copy, Filter(""), 10).heads
+        assert run.state == "dead"
+        assert find_turn(copy, find_task(copy, "", run.serial, 0), 1, 0).body

@@ -19,7 +19,7 @@ from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.history.capture import lease_end
 from coord.history.records import STATES, TASK, WORKFLOW, Head, LeaseEnd
-from coord.history.search import LAST, find_task, find_workflow, list_runs
+from coord.history.search import LAST, find_task, find_turn, find_workflow, list_runs
 from coord.history.terms import Filter
 from coord.pb import history_pb2 as pb
 from coord.rpc.call import Call, Method, read_method
@@ -133,6 +133,10 @@ class HistoryService:
         if request.attempts_only:
             attempts = attempt_messages(found, self._running_lease(call, serial))
             return backend.show(attempts_response(attempts, request.offset))
+        if back := request.turns_back:
+            found = await self._history.read(
+                partial(find_turn, found=found, back=back, since_ms=since_ms)
+            )
         if found.run is None:
             raise self._not_found(request)
         caller = backend.rules.caller(call)

@@ -77,7 +77,7 @@ def _withhold(shown: pb.TaskInfo, *, is_worker: bool) -> None:
         shown.withheld.append("payload")
     for field, _ in claim.ListFields():
         if field.name in shown.withheld or not (field.name in _READABLE or field.name == "baggage"):
-            claim.ClearField(field.name)  # type: ignore[arg-type]
+            claim.ClearField(field.name)
     if claim.HasField("workflow"):
         claim.workflow.ClearField("limits_around")
 
