@@ -180,7 +180,7 @@ async def test_a_timeout_still_rejects_an_ungated_call(cluster, framework):
 async def test_requests_of_release_0_3_0_with_repeated_call_ids(cluster, monkeypatch):
     step = AgentSteps.step
 
-    async def released_step(self, key, body):
+    async def released_step(self, key, body, *_):
         async def released():
             return {k: v for k, v in (await body()).items() if k not in ("turn", "timeout_s")}
 
