@@ -23,6 +23,7 @@ from agentnode.errors import (
     TaskCancelledError,
     WaitTimeoutError,
 )
+from agentnode.handler import chat
 from agentnode.handler.approval_content import Content
 from agentnode.replay.calls import Call, wait_of
 from agentnode.replay.changes.rounds import STALE_APPROVAL, is_of_another_round
@@ -37,6 +38,7 @@ from coord.client.journal_types import JournalCall
 from coord.client.tasks.approvals import ApprovalCalls
 
 _APPROVALS_LEVEL: Final = 9
+_REASON_CHARS: Final = 2_000  # that a chat shows
 
 
 class Approval:
@@ -77,6 +79,7 @@ class Approval:
         within_ms = duration_of((name,), {"timeout_ms": timeout_ms})
         try:
             request = await self._request(name, content, roles, within_ms)
+            chat.mark(self._run, "approval", signal=request.signal, entry=request.number)
             waiting = self._wait(request)
             ended = await waiting if self._on_loop is None else self._on_loop(waiting)
         except asyncio.CancelledError:
@@ -84,9 +87,12 @@ class Approval:
                 # Awaiting it would change the order in which the handler's branches continue.
                 self._run.journal.keep(self._withdraw())
             raise
+        decided = partial(chat.mark, self._run, "decision", signal=request.signal)
         if ended.state is JournalState.TIMED_OUT:
+            decided(approved=False, reason="The request timed out.")
             raise WaitTimeoutError(f"approval {name!r} timed out before it was decided")
         decision = json.loads(ended.outcome)
+        decided(approved=decision["approved"], reason=decision["reason"][:_REASON_CHARS])
         if not decision["approved"]:
             raise ApprovalRejectedError(name, decision["by"], decision["reason"])
         return content.as_recorded(request.outcome)

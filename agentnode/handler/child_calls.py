@@ -22,6 +22,7 @@ from agentnode.base.logs import get_logger
 from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
 from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
+from agentnode.handler import chat
 from agentnode.handler.child_kinds import FAILURES, ChildKind
 from agentnode.replay import signals
 from agentnode.replay.branches import Origin
@@ -74,6 +75,8 @@ class ChildCall(Generic[R]):
             )
         self._token = await self._observe(self._drawing(), origin)
         self.ids.append(await self._step("start", self._submit))
+        if not self.kind.hedge_after_ms:  # two copies would say everything twice
+            chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
 
     async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
         """Wait for the child, and return its result or raise its failure."""
@@ -237,7 +240,8 @@ class ChildCall(Generic[R]):
     async def _request(self, baggage: str, *, copy: bool) -> str:
         parent = Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
         token = f"{self._token}-copy" if copy else self._token
-        submit = partial(self.kind.submit, self._client, token, parent, copy=copy)
+        kind = chat.retained(self._run, self.kind)
+        submit = partial(kind.submit, self._client, token, parent, copy=copy)
         sending = when_room(self._run.held, submit)
         request = self._run.journal.start(with_baggage(baggage, sending) if baggage else sending)
         request.add_done_callback(lambda done: done.cancelled() or done.exception())

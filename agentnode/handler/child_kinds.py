@@ -171,6 +171,7 @@ class ChildWorkflow(Generic[R]):
     aliases: tuple[str, ...] = ()
     version: AppVersion | None = None
     pack: Pack = json_list
+    retention_ms: int = 0
 
     def signal(self, child_id: str) -> str:
         return f"$workflow:{child_id}"
@@ -186,6 +187,7 @@ class ChildWorkflow(Generic[R]):
                     self.definition,
                     payload,
                     workflow_id=child_id,
+                    retention_ms=self.retention_ms,
                     parent=parent,
                     version=self.version,
                 )

@@ -48,6 +48,7 @@ from coord.pb import output_pb2 as pb
 
 MAX_OUTPUT_BYTES: Final = 8 * 1024 * 1024
 OUTPUT_LEVEL: Final = 8
+CHAT_LABEL: Final = "coord_chat"
 _RESTART_KEY: Final = f"{OUTPUT_KEY}restart"
 _SEGMENT_BYTES: Final = 256 * 1024
 _UNSTORED_BYTES: Final = KEPT_BYTES // 2  # so the worker can resend the rest to a new leader
@@ -66,6 +67,11 @@ class _Chunk(NamedTuple):
 def is_output(entry: JournalEntry) -> bool:
     """Return whether a journal entry is a segment."""
     return entry.state is JournalState.STEP and entry.stored_key.startswith(OUTPUT_KEY)
+
+
+def is_in_chat(task: ClaimedTask) -> bool:
+    """Return whether a task is a chat turn or a descendant of one, whose output is durable."""
+    return bool(task.labels.get(CHAT_LABEL))
 
 
 def _name_of(slot: Slot) -> str:

@@ -48,7 +48,7 @@ from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
-from agentnode.replay.output import DurableOutput, is_output
+from agentnode.replay.output import DurableOutput, is_in_chat, is_output
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.reused_keys import ReusedKeys
 from agentnode.replay.scope import current_step
@@ -154,7 +154,7 @@ class Run:
         """Read the journal. This comes before the handler, whose timeouts it might exceed."""
         entries = [entry for entry in await self.journal.load() if not is_discarded(entry)]
         segments = list(filter(is_output, entries))
-        if durable_output or segments:  # output that has begun as durable stays so
+        if durable_output or segments or is_in_chat(self.held.claim):  # once durable, it stays so
             self.output = DurableOutput(self.held, self.services, self._is_sequential)
             self.journal.write_through(self.output)
             await self.output.load(segments)

@@ -27,6 +27,12 @@ READ_OUTPUT: Final = ClientMethod(
 _POLL_S: Final = (0.05, 2.0)  # for dropped chunks that their worker has yet to store
 
 
+def stored_output(core: ClientContext, task_id: str) -> AsyncGenerator[OutputEvent]:
+    """Yield the output that is stored now, without waiting for more."""
+    timeout_ms = core.timeout_or_default(None)
+    return DurableReading(core, Reader(task_id, (0, 0), timeout_ms), timeout_ms)._read_stored()
+
+
 class DurableReading:
     """The events of one reader, from the moment that it learns that the output is durable."""
 

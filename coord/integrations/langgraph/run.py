@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import json
 import uuid
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -46,6 +47,18 @@ from coord.integrations.usage import Budgets, check_budgets, rate_limits
 _RUN: Final = "coord_run"  # in the metadata of each checkpoint
 _EDITS: Final = ("update", "fork")  # the sources of checkpoints that `update_state` writes
 _CHUNK_CHARS: Final = 16_000  # at most 64 KiB in UTF-8
+
+
+class Audience(ABC):
+    """As the `stream` of a run, this takes over its output and the answers to its interrupts."""
+
+    @abstractmethod
+    def show(self, namespace: tuple[str, ...], mode: str, data: Any) -> None:
+        """Take an event of the graph's stream."""
+
+    @abstractmethod
+    async def answer(self, question: Mapping[str, Any], timeout_ms: Duration | None) -> Any:
+        """Wait durably for the answer to an interrupt."""
 
 
 async def run_graph(
@@ -151,7 +164,7 @@ class _Run:
     input: Any
     config: Any
     context: Any
-    stream: bool
+    stream: bool | Audience
     id: str
     start: str
     code: Fingerprint
@@ -178,7 +191,7 @@ class _Run:
             form, data = self.graph.checkpointer.serde.dumps_typed(output)
             return {"interrupts": [], "output": [form, base64.b64encode(data).decode()]}
         questions = [_question(one) for one in interrupts.values()]
-        for question in questions if self.stream else ():
+        for question in questions if self.stream and not isinstance(self.stream, Audience) else ():
             try:
                 self.ctx.emit({"interrupt": question})
             except ValueError:  # too large; the journal has it
@@ -194,6 +207,8 @@ class _Run:
         timeout_ms: Duration | None,
     ) -> Any:
         """Wait for an acceptable answer to an interrupt."""
+        if isinstance(self.stream, Audience):
+            return await self.stream.answer(question, timeout_ms)
         ignored = 0
         while True:
             try:
@@ -314,11 +329,13 @@ class _Run:
             subgraphs=True,
             durability="sync",
         ):
-            if mode == "messages":
+            if isinstance(self.stream, Audience):
+                self.stream.show(namespace, mode, data)
+            elif mode == "messages":
                 text = str(data[0].text) if isinstance(data[0], AIMessage) else ""
                 for start in range(0, len(text), _CHUNK_CHARS):
                     self.ctx.emit(text[start : start + _CHUNK_CHARS])
-            elif mode == "values" and not namespace:
+            if mode == "values" and not namespace:
                 output = data
             elif not namespace and isinstance(data, dict):
                 interrupts.update({one.id: one for one in data.get("__interrupt__", ())})

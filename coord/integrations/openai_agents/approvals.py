@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 import inspect
 import json
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
@@ -30,6 +31,17 @@ class ApprovalRequest:
 Ask = Callable[[ApprovalRequest], object]
 
 
+class Decider(ABC):
+    """An `on_approval` that also gets the decision itself, so that no signal is needed."""
+
+    def __call__(self, request: ApprovalRequest) -> None:
+        return
+
+    @abstractmethod
+    async def rejection(self, item: Any, timeout_ms: int | timedelta | None) -> str | None:
+        """Wait durably. Return None for an approval, and otherwise the reason, if any."""
+
+
 async def decide(
     run: Run, state: Any, items: list[Any], ask: Ask | None, timeout_ms: int | timedelta | None
 ) -> None:
@@ -42,7 +54,10 @@ async def decide(
         request = ApprovalRequest(run.steps.ctx.task_id, signal, item.name, item.arguments or "")
         await _announce(run, key, request, ask)
         waits.append(signal)
-    rejections = await asyncio.gather(*(_rejection(run, one, timeout_ms) for one in waits))
+    if isinstance(ask, Decider):
+        rejections = await asyncio.gather(*(ask.rejection(one, timeout_ms) for one in items))
+    else:
+        rejections = await asyncio.gather(*(_rejection(run, one, timeout_ms) for one in waits))
     for item, rejection in zip(items, rejections, strict=True):
         if rejection is None:
             state.approve(item)

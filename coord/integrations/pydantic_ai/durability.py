@@ -83,6 +83,7 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         super().__init__(models=models, event_stream_handler=handler, name=name)
         self._budget = check_budgets(budget)
         self._has_event_handler = event_stream_handler is not None
+        self._streams = stream
 
     @property
     def in_durable_context(self) -> bool:

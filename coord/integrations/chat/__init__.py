@@ -1,0 +1,11 @@
+"""A durable chat endpoint for the Vercel AI SDK and AG-UI.
+
+`task` runs each turn as a task, and `conversation` keeps the finished ones in a topic. `following`
+merges the output of a turn's tasks into `parts`, which `app` sends in one of the `protocols`."""
+
+from coord.integrations.chat.app import chat_app
+from coord.integrations.chat.task import chat_task
+from coord.integrations.chat.tools import call_tool
+from coord.integrations.chat.turn import Turn
+
+__all__ = ["Turn", "call_tool", "chat_app", "chat_task"]

@@ -1,0 +1,200 @@
+"""The HTTP endpoint. It keeps no state, so any process can serve any request."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from hashlib import sha256
+from typing import Any, Final
+
+from pydantic import ValidationError
+from starlette.applications import Starlette
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
+
+from agentnode.sdk.function import TaskFunction
+from coord.client import CoordError
+from coord.integrations.chat.conversation import ChatError, Conversation, check_id
+from coord.integrations.chat.parts import Exchange
+from coord.integrations.chat.protocols.ag_ui import AgUi
+from coord.integrations.chat.protocols.base import Post, Protocol
+from coord.integrations.chat.protocols.vercel import Vercel
+from coord.integrations.chat.task import Chat
+
+Authorize = Callable[[Request, str], Awaitable[str | bool | None] | str | bool | None]
+
+MAX_BODY_BYTES: Final = 16 * 1024 * 1024  # clients post the whole conversation
+_PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
+_UNAVAILABLE: Final = "The chat is unavailable. Send the request again."
+_EDITED: Final = "A stored message cannot be edited or answered again. Send a new message."
+
+_logger = logging.getLogger("coord.integrations.chat")
+
+
+def chat_app(task: TaskFunction[..., str], *, authorize: Authorize) -> Starlette:
+    """Return an ASGI application that serves a `chat_task`: at `/vercel` for the Vercel AI SDK, and
+    at `/ag-ui` for AG-UI clients.
+
+    `authorize(request, conversation)` is called for every request, and may be async. To allow the
+    request, it returns the user's name or True. To refuse it with 403, it returns None or False.
+
+    The application uses the cluster that `task.submit` would use.
+    """
+    chat = getattr(task, "_chat", None)
+    if not isinstance(chat, Chat):
+        raise TypeError(f"chat_app takes a function declared with @chat_task(agent), not {task!r}")
+    try:
+        inspect.signature(authorize).bind(None, None)
+    except TypeError:
+        raise TypeError("authorize must be a function of (request, conversation)") from None
+    routes = []
+    for path, protocol in (("/vercel", Vercel), ("/ag-ui", AgUi)):
+        endpoint = _Endpoint(task, chat, authorize, protocol)
+        routes += [
+            Route(path, endpoint.post, methods=["POST"]),
+            Route(path + "/{id}", endpoint.messages),
+            Route(path + "/{id}/stream", endpoint.resume),
+            Route(path + "/{id}/stream", endpoint.stop, methods=["DELETE"]),
+        ]
+    handlers: dict[Any, Any] = dict.fromkeys((ChatError, CoordError), _error_response)
+    return Starlette(routes=routes, exception_handlers=handlers)
+
+
+class _Endpoint:
+    def __init__(
+        self,
+        task: TaskFunction[..., str],
+        chat: Chat,
+        authorize: Authorize,
+        protocol: type[Protocol],
+    ) -> None:
+        self._task, self._chat, self._authorize, self._protocol = task, chat, authorize, protocol
+
+    async def post(self, request: Request) -> Response:
+        """Start a turn, or answer its approvals. A repeated request only streams the turn again."""
+        try:
+            post = self._protocol.parse(await _body_of(request))
+        except ValidationError as error:
+            first = error.errors()[0]
+            where = ".".join(map(str, first["loc"])) or "body"
+            raise ChatError(400, f"Invalid request: {where}: {first['msg']}.") from None
+        conversation, user = await self._open(request, post.conversation)
+        turns = conversation.turns
+        if post.message_id is None:
+            turn = _latest(conversation)
+        elif (turn := conversation.find(post.message_id)) is None:
+            turn = await self._start(conversation, post.message_id, post.text, user)
+        elif turn.text != post.text or (post.is_regeneration and turn != turns[-1]):
+            raise ChatError(409, _EDITED)
+        if turn is not None and post.decisions:
+            await conversation.decide(turn, post.decisions, user)
+        return _Stream(self._protocol(post), conversation, turn)
+
+    async def messages(self, request: Request) -> Response:
+        conversation, _ = await self._open(request, request.path_params["id"])
+        turns = [await conversation.current(one) for one in conversation.turns]
+        return JSONResponse(self._protocol.messages(turns), headers=_PRIVATE)
+
+    async def resume(self, request: Request) -> Response:
+        """Stream the last turn even if it has finished, because the caller may lack its end."""
+        conversation, _ = await self._open(request, request.path_params["id"])
+        if (turn := _latest(conversation)) is None:
+            return Response(status_code=204, headers=_PRIVATE)
+        return _Stream(self._protocol(Post(conversation.name)), conversation, turn)
+
+    async def stop(self, request: Request) -> Response:
+        conversation, _ = await self._open(request, request.path_params["id"])
+        await conversation.stop()
+        return Response(status_code=204)
+
+    async def _open(self, request: Request, name: str) -> tuple[Conversation, str]:
+        check_id("conversation", name)
+        if inspect.iscoroutinefunction(self._authorize):
+            user = await self._authorize(request, name)
+        elif inspect.isawaitable(user := await run_in_threadpool(self._authorize, request, name)):
+            user = await user
+        if not isinstance(user, str | bool | None):  # an error response would count as true
+            raise TypeError(
+                f"authorize must return the user's name, a bool or None, not {type(user).__name__}"
+            )
+        if not user:
+            raise ChatError(403, "You do not have access to this conversation.")
+        client = await self._task._connections.client()
+        return await self._chat.open(client, name), "" if user is True else user
+
+    async def _start(
+        self, conversation: Conversation, message_id: str, text: str, user: str
+    ) -> Exchange:
+        conversation.check_new(message_id, text)
+        if conversation.running:
+            raise ChatError(
+                409, "The previous answer is unfinished. Wait, answer its approvals, or stop it."
+            )
+        key = "chat/" + sha256(f"{conversation.topic}/{message_id}".encode()).hexdigest()
+        task = self._task.options(idempotency_key=key)
+        handle = await task.submit(conversation.name, text, message_id, user)
+        await conversation.add(turn := Exchange(handle.task_id, message_id, text))
+        return turn
+
+
+def _latest(conversation: Conversation) -> Exchange | None:
+    """Return the turn that is being answered, or else the last one."""
+    return next(iter(conversation.running or conversation.turns[-1:]), None)
+
+
+class _Stream(StreamingResponse):
+    def __init__(
+        self, protocol: Protocol, conversation: Conversation, turn: Exchange | None
+    ) -> None:
+        self._events = _events(protocol, conversation, turn)
+        headers = {**_PRIVATE, **protocol.headers}
+        super().__init__(self._events, headers=headers, media_type="text/event-stream")
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with aclosing(self._events):  # Starlette leaves this to the garbage collector
+            await super().__call__(scope, receive, send)
+
+
+async def _events(
+    protocol: Protocol, conversation: Conversation, turn: Exchange | None
+) -> AsyncGenerator[str]:
+    yield protocol.begin([] if turn is None else conversation.before(turn), turn)
+    try:
+        if turn is not None:
+            async with aclosing(conversation.follow(turn)) as states:
+                async for state in states:
+                    yield protocol.update(state) or ":\n\n"  # proxies close idle connections
+    except CoordError as error:
+        _logger.warning("the stream of conversation %r failed: %s", conversation.name, error)
+        yield protocol.end(_UNAVAILABLE)
+    else:
+        yield protocol.end()
+
+
+async def _body_of(request: Request) -> bytes:
+    # Another site cannot send this content type without the server's consent.
+    if request.headers.get("content-type", "").split(";")[0].strip().lower() != "application/json":
+        raise ChatError(415, "Content-Type must be application/json.")
+    body = bytearray()
+    try:
+        async for chunk in request.stream():
+            body += chunk
+            if len(body) > MAX_BODY_BYTES:
+                raise ChatError(413, f"The request exceeds {MAX_BODY_BYTES >> 20} MiB.")
+    except ClientDisconnect:
+        raise ChatError(400, "The request was incomplete.") from None
+    return bytes(body)
+
+
+async def _error_response(request: Request, error: Exception) -> Response:
+    if isinstance(error, ChatError):
+        return JSONResponse({"error": str(error)}, error.status)
+    if isinstance(error, CoordError) and error.reason == "IDEMPOTENCY_CONFLICT":
+        return JSONResponse({"error": _EDITED}, 409)
+    _logger.warning("%s %r failed: %s", request.method, request.url.path, error)
+    return JSONResponse({"error": _UNAVAILABLE}, 503)

@@ -1,0 +1,1 @@
+"""`Turn.run` for each agent framework. A module is imported when its framework is first used."""

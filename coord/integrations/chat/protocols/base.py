@@ -1,0 +1,125 @@
+"""What the protocols share.
+
+A response sends the difference between consecutive states of a turn. If a state does not extend
+the previous one, as after a worker's crash, it erases the answer and sends it again."""
+
+from __future__ import annotations
+
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import zip_longest
+from typing import Annotated, Any, ClassVar, Final, NamedTuple
+
+from pydantic import BaseModel, ConfigDict, Field
+from pydantic.alias_generators import to_camel
+
+from coord.integrations.chat.conversation import ChatError, Decision
+from coord.integrations.chat.parts import Exchange, Part
+
+Event = dict[str, Any]
+Reason = Annotated[str, Field(max_length=1_000)]
+
+_FAILED: Final = "The assistant could not finish this answer."
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+
+
+class Wire(BaseModel):
+    """Part of a request. Other fields are ignored."""
+
+    model_config = ConfigDict(alias_generator=to_camel, strict=True)
+
+
+class Content(Wire):
+    type: str
+    text: str = ""
+
+
+def text_in(content: Sequence[Content]) -> str:
+    if any(one.type != "text" for one in content):
+        raise ChatError(400, "A message can contain only text. Remove its attachments.")
+    return "\n\n".join(one.text for one in content)
+
+
+class Post(NamedTuple):
+    """All that is taken from a request: the user's last message, and decisions."""
+
+    conversation: str
+    message_id: str | None = None
+    text: str = ""
+    decisions: Sequence[Decision] = ()
+    is_regeneration: bool = False
+    run_id: str = ""
+
+
+class Protocol(ABC):
+    """Writes one response."""
+
+    headers: ClassVar[Mapping[str, str]] = {}
+    trailer: ClassVar[str] = ""
+
+    def __init__(self, post: Post) -> None:
+        self._post = post
+        self._earlier: Sequence[Exchange] = ()
+        self._turn: Exchange | None = None
+        self._sent: Sequence[Part] = ()
+
+    @staticmethod
+    @abstractmethod
+    def parse(body: bytes) -> Post:
+        """Read a request. Raises ValidationError or ChatError."""
+
+    @staticmethod
+    @abstractmethod
+    def messages(turns: Iterable[Exchange]) -> list[Event]:
+        """Return the messages that a client has after streaming these turns."""
+
+    def begin(self, earlier: Sequence[Exchange], turn: Exchange | None) -> str:
+        self._earlier, self._turn = earlier, turn
+        return _lines([self._start(), *self._erase()])
+
+    def update(self, turn: Exchange) -> str:
+        events: list[Event] = []
+        if len(turn.parts) < len(self._sent) or not all(map(_extends, self._sent, turn.parts)):
+            events += [*self._close(), *self._erase()]
+            self._sent = ()
+        for old, new in zip_longest(self._sent, turn.parts):
+            if old != new:
+                events += self._change(old, new)
+        self._turn, self._sent = turn, turn.parts
+        return _lines(events)
+
+    def end(self, error: str = "") -> str:
+        if self._turn is not None and self._turn.status == "failed":
+            error = error or _FAILED
+        return _lines([*self._close(), *self._finish(error)]) + self.trailer
+
+    def _close(self) -> Iterator[Event]:
+        for part in self._sent:
+            if part.kind == "text" and not part.has_ended:
+                yield from self._change(part, part.ended())
+
+    @abstractmethod
+    def _start(self) -> Event: ...
+
+    @abstractmethod
+    def _erase(self) -> Iterator[Event]:
+        """Remove what the client has of this turn's answer."""
+
+    @abstractmethod
+    def _change(self, old: Part | None, new: Part) -> Iterator[Event]: ...
+
+    @abstractmethod
+    def _finish(self, error: str) -> Iterator[Event]: ...
+
+
+def _extends(old: Part, new: Part) -> bool:
+    if (old.id, old.kind, old.name) != (new.id, new.kind, new.name):
+        return False
+    if old.has_ended:
+        return old.kind == "data" or old == new
+    return bool(new.value.startswith(old.value) if old.kind == "text" else old.value == new.value)
+
+
+def _lines(events: Iterable[Event]) -> str:
+    return "".join([f"data: {_encode(one)}\n\n" for one in events])

@@ -1,0 +1,152 @@
+"""The UI message stream of the Vercel AI SDK. An answer is one message without steps, so that
+`reset-step` erases all of it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import ClassVar, Final
+
+from coord.integrations.chat.conversation import ChatError, Decision
+from coord.integrations.chat.parts import Exchange, Part
+from coord.integrations.chat.protocols.base import (
+    Content,
+    Event,
+    Post,
+    Protocol,
+    Reason,
+    Wire,
+    text_in,
+)
+
+_STATES: Final = {
+    "running": "input-available",
+    "asking": "approval-requested",
+    "done": "output-available",
+    "failed": "output-error",
+    "denied": "output-denied",
+}
+_ON_SERVER: Final = {"providerExecuted": True}  # or the client would try to run the tool
+
+
+class _Approval(Wire):
+    id: str
+    approved: bool | None = None
+    reason: Reason | None = None
+
+
+class _Part(Content):
+    state: str = ""
+    approval: _Approval | None = None
+
+
+class _Message(Wire):
+    id: str
+    role: str
+    parts: list[_Part]
+
+
+class _Request(Wire):
+    id: str
+    messages: list[_Message]
+    trigger: str = ""
+
+
+class Vercel(Protocol):
+    headers: ClassVar[Mapping[str, str]] = {"x-vercel-ai-ui-message-stream": "v1"}
+    trailer = "data: [DONE]\n\n"
+
+    @staticmethod
+    def parse(body: bytes) -> Post:
+        request = _Request.model_validate_json(body)
+        if not request.messages:
+            raise ChatError(400, "The request has no message.")
+        decisions = [
+            Decision(one.approval.id, one.approval.approved is True, one.approval.reason or "")
+            for one in request.messages[-1].parts
+            if one.state == "approval-responded" and one.approval is not None
+        ]
+        for message in reversed(request.messages):
+            if message.role == "user":
+                again = request.trigger == "regenerate-message"
+                return Post(request.id, message.id, text_in(message.parts), decisions, again)
+        return Post(request.id, decisions=decisions)
+
+    @staticmethod
+    def messages(turns: Iterable[Exchange]) -> list[Event]:
+        found: list[Event] = []
+        for turn in turns:
+            question, answer = [{"type": "text", "text": turn.text}], [*map(_part, turn.parts)]
+            metadata = {"status": turn.status}
+            found += [
+                {"id": turn.message_id, "role": "user", "parts": question},
+                {"id": turn.task_id, "role": "assistant", "parts": answer, "metadata": metadata},
+            ]
+        return found
+
+    def _start(self) -> Event:
+        return {"type": "start", **({"messageId": self._turn.task_id} if self._turn else {})}
+
+    def _erase(self) -> Iterator[Event]:
+        yield {"type": "reset-step"}
+
+    def _change(self, old: Part | None, new: Part) -> Iterator[Event]:
+        if new.kind == "data":
+            yield _part(new)
+        elif new.kind == "tool":
+            yield from _tool_events(old, new)
+        else:
+            if old is None:
+                yield {"type": "text-start", "id": new.id}
+            if delta := new.value[len(old.value) if old else 0 :]:
+                yield {"type": "text-delta", "id": new.id, "delta": delta}
+            if new.has_ended:
+                yield {"type": "text-end", "id": new.id}
+
+    def _finish(self, error: str) -> Iterator[Event]:
+        status = self._turn.status if self._turn else "completed"
+        yield {"type": "message-metadata", "messageMetadata": {"status": status}}
+        if error:
+            yield {"type": "error", "errorText": error}
+        elif status == "stopped":
+            yield {"type": "abort"}
+        else:
+            yield {
+                "type": "finish",
+                "finishReason": "tool-calls" if status == "running" else "stop",
+            }
+
+
+def _tool_events(old: Part | None, new: Part) -> Iterator[Event]:
+    call = {"toolCallId": new.id}
+    if old is None:
+        given = {"toolName": new.name, "input": new.value}
+        yield {"type": "tool-input-available", **call, **given, **_ON_SERVER}
+    if new.approval and new.state != "running":
+        yield {"type": "tool-approval-request", "approvalId": new.approval, **call}
+    if new.has_ended:
+        if new.approval:
+            yield {"type": "tool-approval-response", "approvalId": new.approval, **_verdict(new)}
+        yield {"type": f"tool-{_STATES[new.state]}", **call, **_outcome(new)}
+
+
+def _part(part: Part) -> Event:
+    if part.kind == "text":
+        return {"type": "text", "text": part.value, "state": "done"}
+    if part.kind == "data":
+        return {"type": f"data-{part.name}", "id": part.id, "data": part.value}
+    found: Event = {"type": f"tool-{part.name}", "toolCallId": part.id, "input": part.value}
+    if part.approval and part.state != "running":
+        found["approval"] = {"id": part.approval, **(_verdict(part) if part.has_ended else {})}
+    return {**found, "state": _STATES[part.state], **_outcome(part), **_ON_SERVER}
+
+
+def _verdict(part: Part) -> Event:
+    if part.state == "denied" and part.output:
+        return {"approved": False, "reason": part.output}
+    return {"approved": part.state != "denied"}
+
+
+def _outcome(part: Part) -> Event:
+    if part.state == "failed":
+        return {"errorText": part.output_text}
+    return {"output": part.output} if part.state == "done" else {}

@@ -1,0 +1,143 @@
+"""The task that answers one message."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from agentnode import Agent, Concurrency, Context, PermanentError, key
+from agentnode.handler.chat import begin_turn, commit_output
+from agentnode.replay.output import CHAT_LABEL
+from agentnode.sdk.function import TaskFunction
+from coord.client import Client
+from coord.client.durations import Duration
+from coord.client.serializer.annotations import signature_of
+from coord.integrations.chat.conversation import ChatError, Conversation, check_id
+from coord.integrations.chat.following import read_parts
+from coord.integrations.chat.parts import Exchange, Part, text_of
+from coord.integrations.chat.turn import Turn
+
+Handler = Callable[[Context, Turn], Awaitable[str | None]]
+
+_UNSUPPORTED: Final = ("concurrency", "cache_ms", "debounce", "hedge_after_ms")
+
+
+def chat_task(
+    agent: Agent, *, history: int = 50, expire_after_ms: Duration = 0, **options: Any
+) -> Callable[[Handler], TaskFunction[..., str]]:
+    """Declare `async def handler(ctx, turn)` as the task that answers chat messages.
+
+    The answer consists of what the handler and its children emit, and the text that it returns.
+    The task's arguments are `conversation`, `text`, `message_id` and `user`, and its result is the
+    answer's text. The turns of a conversation run in order.
+
+    The handler gets the last `history` turns. A conversation is deleted `expire_after_ms` after
+    its last message, by default never. The other options are those of `Agent.task`.
+    """
+    if not isinstance(agent, Agent):
+        raise TypeError("write the decorator with an agentnode.Agent: @chat_task(agent)")
+    if history < 0:
+        raise ValueError(f"history must be a number of turns, not {history}")
+    for name in options:
+        if name.startswith(_UNSUPPORTED):
+            raise TypeError(
+                f"a chat task cannot have {name}, because it answers each message once and in"
+                " order: use limits= to restrict how many run"
+            )
+    options["labels"] = {**options.get("labels", {}), CHAT_LABEL: key("conversation")}
+    options["concurrency"] = Concurrency(key("conversation"), strategy="ordered")
+    options["durable_output"] = True
+
+    def declare(handler: Handler) -> TaskFunction[..., str]:
+        if not inspect.iscoroutinefunction(handler) or len(signature_of(handler).parameters) != 2:
+            raise TypeError("a chat task must be `async def handler(ctx: Context, turn: Turn)`")
+
+        async def turn(
+            ctx: Context, conversation: str, text: str, message_id: str = "", user: str = ""
+        ) -> str:
+            return await chat.answer(ctx, conversation, text, message_id, user)
+
+        # The worker detects a deploy from the file of the wrapped function.
+        turn.__annotations__["ctx"] = Context
+        vars(turn).update(__signature__=inspect.signature(turn), __wrapped__=handler)
+        for name in ("__name__", "__qualname__", "__module__", "__doc__"):
+            setattr(turn, name, getattr(handler, name))
+        task = agent.task(**options)(turn)
+        prefix = f"chat/{task._options['queue']}/{task.name}/"
+        chat = vars(task)["_chat"] = Chat(handler, prefix, history, expire_after_ms)
+        return task
+
+    return declare
+
+
+@dataclass(frozen=True)
+class Chat:
+    """A declared chat handler. `prefix` begins the names of its topics."""
+
+    handler: Handler
+    prefix: str
+    history: int
+    expire_after_ms: Duration
+
+    async def open(self, client: Client, name: str) -> Conversation:
+        check_id("conversation", name)
+        conversation = Conversation(client, self.prefix, name, self.expire_after_ms)
+        await conversation.load()
+        return conversation
+
+    async def answer(self, ctx: Context, name: str, text: str, message_id: str, user: str) -> str:
+        def own() -> Exchange:
+            return Exchange(ctx.task_id, message_id or f"{ctx.task_id}-user", text)
+
+        async def read_history() -> list[dict[str, Any]]:
+            if ctx.labels.get(CHAT_LABEL) != name:
+                raise PermanentError(
+                    f"a turn needs the label {CHAT_LABEL}={name}: submit it through its function,"
+                    " or by name once a worker has declared the task"
+                )
+            try:
+                earlier = await _join(await self.open(ctx.client, name), own())
+            except ChatError as error:
+                raise PermanentError(str(error)) from None
+            return [one.record() for one in earlier[max(0, len(earlier) - self.history) :]]
+
+        async def read_answer() -> dict[str, Any]:
+            await commit_output(ctx)
+            parts = await read_parts(ctx.client, name, ctx.task_id)
+            if returned and not _letters(text_of(parts)).endswith(_letters(returned)):
+                parts += (Part(f"{ctx.task_id}-result", "text", returned),)
+            return own().ended("completed", parts).record()
+
+        if ctx.task_id == "local":
+            raise RuntimeError(
+                "a chat task needs a worker: submit it, or call agent.run(task, conversation, text)"
+            )
+        begin_turn(ctx)
+        records = await ctx.step(read_history, key="chat history")
+        turn = Turn(name, text, user, [Exchange.from_record(one) for one in records])
+        returned = await self.handler(ctx, turn)
+        if not isinstance(returned, str | None):
+            raise PermanentError(
+                f"a chat task must return text or None, not {type(returned).__name__}: send data"
+                " with ctx.emit"
+            )
+        record = await ctx.step(read_answer, key="chat answer")
+        await ctx.publish(self.prefix + name, record, call_key="chat transcript")
+        return text_of(Exchange.from_record(record).parts)
+
+
+async def _join(conversation: Conversation, turn: Exchange) -> list[Exchange]:
+    """Make sure that a turn is recorded, and return the earlier ones."""
+    known = conversation.find(turn.message_id)
+    if known is None:
+        conversation.check_new(turn.message_id, turn.text)
+        await conversation.add(turn)
+    elif known.task_id != turn.task_id:
+        raise ChatError(409, f"Task {known.task_id} already has this message ID. Use a new one.")
+    return conversation.before(turn)
+
+
+def _letters(text: str) -> str:
+    return "".join(text.split())
