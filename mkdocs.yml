@@ -89,6 +89,7 @@ nav:
           - guides/http.md
           - guides/typescript.md
           - guides/webhooks.md
+          - guides/chat.md
           - guides/web-app.md
           - guides/any-language.md
       - Examples:

@@ -62,6 +62,7 @@ LONG_FOLDERS = tuple(
 ON_REQUEST = (
     # Sweeps, load tests and benchmarks
     "tests/adapters/*/test_durability.py::*",
+    "tests/adapters/*chat*::test_sweep_*",
     "tests/adapters/support_desk/test_desk.py::*",
     "tests/adapters/support_desk/test_load_test.py::*",
     "tests/compat/test_crowded_releases.py::*",
