@@ -48,7 +48,8 @@ async def read(port: int, path: str, name: str, chunks: int) -> list[tuple[float
 
 
 async def measure(web: psutil.Process, port: int, path: str, streams: int, seconds: int) -> bool:
-    await asyncio.wait_for(read(port, path, "warm-up", 1), 120)
+    async with asyncio.timeout(120):
+        await read(port, path, "warm-up", 1)
     chunks, began, first_s = 10 * (RAMP_S + seconds), time.monotonic(), []
 
     async def stream(number: int) -> list[tuple[float, float]]:

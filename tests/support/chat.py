@@ -86,7 +86,9 @@ class Site:
         self.app = app or chat_app(task, authorize=only_ada)
         self.name, self.api = name, api
 
-    def call(self, method: str, path: str, body: Any = None, kind: str = "application/json") -> Call:
+    def call(
+        self, method: str, path: str, body: Any = None, kind: str = "application/json"
+    ) -> Call:
         return Call(self.app, method, path, body, kind)
 
     def post(self, *messages: dict) -> Call:

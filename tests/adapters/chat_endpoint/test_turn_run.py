@@ -69,7 +69,9 @@ class Shop:
     def complete(self, request):
         def event(**choice):
             header = {"id": "c", "created": 1, "model": "test", "object": "chat.completion.chunk"}
-            return f"data: {json.dumps(header | {'choices': [{'index': 0, **choice}]})}\n\n".encode()
+            return (
+                f"data: {json.dumps(header | {'choices': [{'index': 0, **choice}]})}\n\n".encode()
+            )
 
         async def events():
             async for word, tool in self.model(json.loads(request.content)["messages"]):
