@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import secrets
 import shutil
 import socket
 import sys
@@ -44,6 +45,7 @@ def main() -> int:
     os.environ["OPENAI_API_KEY"] = key or "unused"
     os.environ["OPENAI_BASE_URL"] = arguments.base_url or f"{url}/v1"
     os.environ["SUPPORT_MODEL"] = arguments.model or "scripted"
+    os.environ.update(SUPPORT_URL=url, SUPPORT_BANK_SECRET=f"whsec_{secrets.token_hex()}")
 
     with listener:
         return serve(listener, url) if arguments.serve else test(listener, arguments.customers)
@@ -66,7 +68,10 @@ def serve(listener: socket.socket, url: str) -> int:
     with playground("examples.support.desk", "--slots", "20", agents=2) as place:
         place.cluster.start_web()
         dashboard = place.cluster.web_url or ""
-        print(f"support desk  {url}\ndashboard     {dashboard}\nPress Ctrl-C to stop.", flush=True)
+        print(f"support desk  {url}\ndashboard     {dashboard}")
+        print(
+            f"endpoints     {','.join(place.cluster.endpoints)}\nPress Ctrl-C to stop.", flush=True
+        )
         asyncio.run(web.server(web.create_app(dashboard)).serve([listener]))
     return 0
 

@@ -1,4 +1,4 @@
-"""The support desk: a mailbox agent for each customer, and a workflow run for each message.
+"""The support desk: a chat with each customer, and a workflow run for each message.
 
 The model classifies the message, investigates it with tools and writes the answer. It can propose
 a refund, but a person approves the refund and its letter, and code pays.
@@ -6,7 +6,7 @@ a refund, but a person approves the refund and its letter, and code pays.
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
@@ -22,28 +22,19 @@ from agentnode import (
     days,
     key,
 )
+from coord.integrations.chat import Turn, call_tool, chat_task
 from examples.support import model, shop
 from examples.support.model import Message
 
 agent = Agent(queue="support")
 
-RUNS = "support/runs/"  # the workflow ID of each ticket, for the web page
 TONE = "Answer briefly."
 MAX_TURNS = 4
-MAX_HISTORY = 10  # messages
-
-
-class Ticket(BaseModel):
-    """A message from a customer. The sender chooses the ID, so that it can safely resend."""
-
-    id: str = Field(pattern=r"^[\w-]{1,64}$")
-    text: str = Field(min_length=1, max_length=2_000)
 
 
 class Chat(BaseModel):
-    """A conversation up to the ticket that needs an answer."""
+    """A conversation up to the message that needs an answer."""
 
-    ticket: str
     messages: list[Message]
 
     def prompt(self, instructions: str) -> list[Message]:
@@ -94,23 +85,17 @@ TOOLS = [
 ]
 
 
-@agent.mailbox("customer")
-async def conversation(ctx: Context, history: tuple[Message, ...] = ()) -> None:
-    message = await ctx.receive_message(returns=Ticket)
-    messages = [*history, {"role": "user", "content": message.value.text}]
-    run = await ctx.start(support, Chat(ticket=message.value.id, messages=messages))
-    await ctx.client.kv.put(RUNS + message.value.id, run.id, fence=ctx.fence)
-    text = await run.result()
-    await ctx.reply(message, text)
-    ctx.restart((*messages, {"role": "assistant", "content": text})[-MAX_HISTORY:])
+@chat_task(agent, history=5, labels={"customer": key("conversation")})
+async def reply(ctx: Context, turn: Turn) -> None:
+    await ctx.call(support, Chat(messages=turn.messages))
 
 
 @agent.task()
 async def triage(ctx: Context, chat: Chat) -> str:
     messages = chat.prompt("Say whether the customer asks about an order.")
-    reply = await model.ask(ctx, messages, response_format=TRIAGE_FORMAT)
+    message = await model.ask(ctx, messages, response_format=TRIAGE_FORMAT)
     try:
-        return Triage.model_validate_json(reply.get("content", "")).topic
+        return Triage.model_validate_json(message.get("content", "")).topic
     except ValidationError:
         return "order"  # investigating does no harm
 
@@ -122,11 +107,11 @@ async def investigate(ctx: Context, chat: Chat, topic: str) -> Result[Case]:
         instructions = "Look up the customer's order. If it is lost, request a refund."
         messages = chat.prompt(instructions)
         for _ in range(MAX_TURNS):
-            reply = await model.ask(ctx, messages, tools=TOOLS)
-            if "tool_calls" not in reply:
+            message = await model.ask(ctx, messages, tools=TOOLS)
+            if "tool_calls" not in message:
                 break
-            messages.append(reply)
-            for call in reply["tool_calls"]:
+            messages.append(message)
+            for call in message["tool_calls"]:
                 output = await use_tool(ctx, case, call["function"])
                 messages.append({"role": "tool", "tool_call_id": call["id"], "content": output})
     return Result(case, facts={"refund": case.refund is not None})
@@ -153,14 +138,11 @@ async def look_up(ctx: Context, order: int) -> str:
     async def order_status(order: int) -> str:
         return await shop.status_of(ctx.client, order)
 
-    return await ctx.step(order_status, order)
+    return await call_tool(ctx, order_status, order=order)
 
 
 # Two customers can ask about one order. With this key, the second sees the first one's refund.
-@agent.task(
-    concurrency=Concurrency(key("case.refund"), strategy="ordered"),
-    labels={"ticket": key("chat.ticket")},
-)
+@agent.task(concurrency=Concurrency(key("case.refund"), strategy="ordered"))
 async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
     """Refund the order if a manager approves, and return the approved letter."""
     if case.refund is None or await look_up(ctx, case.refund) != "lost":
@@ -168,18 +150,25 @@ async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
     draft = await model.ask(ctx, chat.prompt(f"{TONE} Facts: Order {case.refund} is refunded."))
     offer = Offer(order=case.refund, letter=draft.get("content", ""))
     try:
-        offer = await ctx.approve("refund", offer, timeout_ms=days(2))
+        offer = await ctx.approve("refund", offer, roles=["manager"], timeout_ms=days(2))
     except (ApprovalRejectedError, WaitTimeoutError):
         return None
 
     async def pay() -> None:
-        await shop.transfer(ctx.client, offer.order, ctx.idempotency_key)
+        await shop.transfer(ctx.client, offer.order, ctx.idempotency_key, ctx.task_id)
 
     await ctx.once(pay, key="pay", repeatable=True)
+    await ctx.wait("paid", timeout_ms=days(3))
     return offer.letter
 
 
-@agent.task(durable_output=True)
+@agent.task()
+async def bank_event(event: dict[str, Any]) -> None:
+    """The bank's webhook starts this task, once for each event."""
+    await refund.handle(event["reference"]).signal("paid", signal_id=event["id"])
+
+
+@agent.task()
 async def answer(ctx: Context, chat: Chat, case: Case, letter: str | None) -> str:
     if letter:
         ctx.emit(letter)

@@ -5,18 +5,15 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import socket
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from starlette.applications import Starlette
-from starlette.routing import Mount
-
-from agentnode import hours
-from coord.client import Client, CoordError, Task, TaskFailedError
-from examples.support import scripted_model, shop, web
+from coord.client import Client, CoordError, Task
+from examples.support import shop, web
 from examples.support.deployment import Deployment
-from examples.support.desk import TONE, Ticket, agent, refund
+from examples.support.desk import TONE, agent, refund
 from examples.support.report import Customer, Report
 
 T = TypeVar("T")
@@ -26,16 +23,16 @@ AT_A_TIME = 5
 GIVES_UP_S = 60
 FIRST_KILL_S = 1.5
 BETWEEN_KILLS_S = 5
-BAD_MESSAGE = {"photo": "parcel.jpg"}  # not a ticket
+BAD_MESSAGE = {"type": "file", "url": "parcel.jpg"}
 
 
 async def run(deployment: Deployment, listener: socket.socket, customers: int) -> Report:
-    """Run the load test, with the scripted model on `listener`."""
-    model = web.server(Starlette(routes=[Mount("/v1", scripted_model.create_app(0.01))]))
-    serving = asyncio.create_task(model.serve([listener]))
+    """Run the load test, with the web server on `listener`."""
+    server = web.server(web.create_app(word_delay_s=0.01))
+    serving = asyncio.create_task(server.serve([listener]))
     async with agent.connect() as client:
         report = await LoadTest(client, deployment, customers).run()
-    model.should_exit = True
+    server.should_exit = True
     await serving
     return report
 
@@ -53,7 +50,7 @@ class LoadTest:
     async def run(self) -> Report:
         rerun, kept = self.lost[1::2], self.lost[::2]
         try:
-            await until(self.client.mailboxes.agents)  # a worker has started
+            await until(self.client.workers.list)
             print(f"{len(self.customers)} customers ask about their orders", flush=True)
             await self.under_kills(self.ask_about_order)
 
@@ -91,39 +88,43 @@ class LoadTest:
 
     # ---- the customers
 
-    async def say(self, customer: Customer, ticket: Ticket) -> None:
-        reply = await self.client.mailboxes.request(customer.mailbox, ticket, wait_ms=hours(1))
-        customer.answers.append(reply.json())
+    async def post(self, customer: Customer, part: dict[str, str]) -> Any:
+        message = {"id": f"m{len(customer.answers)}", "role": "user", "parts": [part]}
+        body = {"id": str(customer.order), "messages": [message]}
+        return await shop.site().post("/chat/vercel", json=body)
+
+    async def say(self, customer: Customer, text: str) -> None:
+        response, answer = await self.post(customer, {"type": "text", "text": text}), ""
+        for line in response.text.splitlines():
+            event = json.loads(line[6:]) if line.startswith("data: {") else {"type": ""}
+            answer = "" if event["type"] == "reset-step" else answer + event.get("delta", "")
+        customer.answers.append(answer if response.is_success else response.text)
 
     async def ask_about_order(self, customer: Customer) -> None:
         """Return once the customer has an answer, or the manager has a request."""
         order = customer.order
-        ticket = Ticket(id=f"question-{order}", text=f"Where is order {order}?")
+        question = f"Where is order {order}?"
         if not shop.is_lost(order):
-            await self.say(customer, ticket)
+            await self.say(customer, question)
             return
 
         async def find_refund() -> str:
-            page = await self.client.tasks.search(type="refund", labels={"ticket": ticket.id})
+            page = await self.client.tasks.search(type="refund", labels={"customer": str(order)})
             return page.tasks[0].task_id if page.tasks else ""
 
-        self.requests[order] = asyncio.create_task(self.say(customer, ticket))
+        self.requests[order] = asyncio.create_task(self.say(customer, question))
         self.refunds[order] = await until(find_refund)
         await refund.handle(self.refunds[order]).wait_for_approval("refund")
 
     async def follow_up(self, customer: Customer) -> None:
         """Omit the order number, so that the answer depends on the conversation's state."""
-        await self.say(customer, Ticket(id=f"follow-up-{customer.order}", text="Any news?"))
+        await self.say(customer, "Any news?")
 
     async def send_bad_message(self, customer: Customer) -> None:
-        try:
-            await self.client.mailboxes.request(customer.mailbox, BAD_MESSAGE)
-        except TaskFailedError:
-            letters = await self.client.mailboxes.dead_letters(customer.mailbox)
-            if [one.json() for one in letters] == [BAD_MESSAGE]:
-                self.report.counts["failed"] += 1
-                return
-        self.report.errors.append(f"{customer.mailbox}: expected an error and one dead letter")
+        if (await self.post(customer, BAD_MESSAGE)).status_code == 400:
+            self.report.counts["failed"] += 1
+        else:
+            self.report.errors.append(f"customer {customer.order}: a bad message was not refused")
 
     # ---- the manager and the operator
 

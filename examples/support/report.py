@@ -22,10 +22,6 @@ class Customer:
     answers: list[str] = field(default_factory=list)
     approved: str | None = None  # the letter, if the manager's last decision was an approval
 
-    @property
-    def mailbox(self) -> str:
-        return f"customer/{self.order}"
-
     def expected(self) -> list[str]:
         order = f"Order {self.order} is"
         if not is_lost(self.order):
@@ -46,7 +42,7 @@ class Report:
     def wrong_answers(self) -> Iterator[str]:
         for one in self.customers:
             if one.answers != one.expected():
-                yield f"{one.mailbox} got {one.answers}, expected {one.expected()}"
+                yield f"customer {one.order} got {one.answers}, expected {one.expected()}"
 
     def wrong_refunds(self) -> Iterator[str]:
         paid = Counter(self.payments)
@@ -72,7 +68,7 @@ class Report:
             problems.append("the availability or the mean latency missed its target")
         print(f"prompt edit     {n['parked']} runs parked: {n['kept']} kept, {n['rerun']} rerun")
         print(f"worker kill     {n['interrupted']} refunds interrupted after the bank had paid")
-        print(f"bad message     {n['failed']} requests failed, each with one dead letter")
+        print(f"bad message     {n['failed']} requests refused")
         print(f"other kills     leaders: {n['leaders']}, workers: {n['workers']}")
         print(f"conversations   {total - len(answers)} of {total} with every answer correct")
         print(f"refunds         {len(self.payments)} paid, {len(refunds)} wrong or missing")

@@ -3,11 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import hmac
+import json
+import os
+import time
+from typing import Any
 
 from agentnode import Client
 
 REFUNDS = "support/refunds/"
 BANK_STALLED = "support/bank-stalled"  # while this key exists, the bank pays but does not respond
+
+
+def secret() -> str:
+    return os.environ["SUPPORT_BANK_SECRET"]
+
+
+@functools.cache
+def site() -> Any:
+    """Return an HTTP client for the desk's web server."""
+    from openai import DefaultAsyncHttpxClient
+
+    return DefaultAsyncHttpxClient(base_url=os.environ["SUPPORT_URL"], trust_env=False)
 
 
 def is_lost(order: int) -> bool:
@@ -20,9 +38,14 @@ async def status_of(client: Client, order: int) -> str:
     return "lost" if is_lost(order) else "on its way"
 
 
-async def transfer(client: Client, order: int, idempotency_key: str) -> None:
-    """Refund an order. Like a real payment API, the bank pays once for each idempotency key."""
+async def transfer(client: Client, order: int, idempotency_key: str, reference: str) -> None:
+    """Refund an order. Like a real payment API, the bank pays once for each idempotency key, and
+    confirms the payment with a signed webhook, which it may repeat."""
     await client.kv.put(f"{REFUNDS}{order}/{idempotency_key}", str(order))
+    event, now = json.dumps({"id": idempotency_key, "reference": reference}), int(time.time())
+    signature = hmac.new(secret().encode(), f"{now}.{event}".encode(), "sha256").hexdigest()
+    headers = {"Stripe-Signature": f"t={now},v1={signature}", "Content-Type": "application/json"}
+    (await site().post("/bank/", content=event, headers=headers)).raise_for_status()
     while await client.kv.get(BANK_STALLED):  # noqa: ASYNC110
         await asyncio.sleep(0.2)
 

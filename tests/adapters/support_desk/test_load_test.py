@@ -23,7 +23,7 @@ from examples.support.load_test import LoadTest
 from examples.support.report import PATIENCE_S, Customer, Report
 from tests.support.model_api import openai_client
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("desk_app")]
 
 SOURCE = Path(desk.__file__).read_text("utf-8")
 Run = Callable[..., Awaitable[Report]]
@@ -80,27 +80,15 @@ async def test_every_event_hits_and_every_answer_is_right(run: Run) -> None:
     assert sorted(report.payments) == [10, 50, 130, 170]
 
 
-RECEIVE = "message = await ctx.receive_message(returns=Ticket)"
 BUGS = {
     "unapproved text": (
         "return offer.letter",
         "return await model.stream(ctx, chat.prompt(f'{TONE} Facts: Order 10 is refunded.'))",
-        f"customer/10 got ['{scripted_model.WARM}",
+        f"customer 10 got ['{scripted_model.WARM}",
     ),
     "doubled refund": ("ctx.idempotency_key", "str(ctx.fencing_token)", "refunded 2 times"),
-    "state lost with the instance": (
-        RECEIVE,
-        f"{RECEIVE}\n    if await ctx.client.mailboxes.dead_letters(ctx.mailbox): history = ()",
-        "What is the number of your order?",
-    ),
-    "bad message accepted": (
-        RECEIVE,
-        "message = await ctx.receive_message(returns=Ticket | dict[Literal['photo'], str])\n"
-        "    if isinstance(message.value, dict):\n"
-        "        await ctx.reply(message, 'Thanks')\n"
-        "        ctx.restart(history)",
-        "expected an error and one dead letter",
-    ),
+    "history lost": ("history=5", "history=0", "What is the number of your order?"),
+    "webhook ignored": ('.signal("paid"', '.signal("other"', "stopped early"),
     "edit without effect": ("{TONE} Facts: Order", "Facts: Order", "prompt edit affected no"),
 }
 
@@ -113,6 +101,13 @@ async def test_a_planted_bug_fails_the_run(
     assert SOURCE.count(right) == 1
     assert not (await run(1, SOURCE.replace(right, wrong))).verdict()
     assert error in capsys.readouterr().out
+
+
+async def test_an_accepted_bad_message_fails_the_run(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("examples.support.load_test.BAD_MESSAGE", {"type": "text", "text": "Hi"})
+    assert "customer 10: a bad message was not refused" in (await run(1)).errors
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import signal
+import socket
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -15,6 +16,8 @@ from pathlib import Path
 import httpx
 import pytest
 
+from examples.playground import playground
+from examples.support import web
 from tests.support.browser import chromium
 from tests.support.extras import needs_extra
 from tests.support.ports import free_port
@@ -53,7 +56,7 @@ async def test_a_refund_on_the_page_and_in_the_dashboard(tmp_path: Path) -> None
         tab = await browser.tab(phone=True)
         await tab.open(url)
         await tab.press("Send")
-        await tab.sees("Refund lost order 20?")
+        await tab.sees("refund requested")
         await tab.check_accessibility()
         await tab.check_width()
         await tab.page.screenshot(path=tmp_path / "page.png")
@@ -62,21 +65,62 @@ async def test_a_refund_on_the_page_and_in_the_dashboard(tmp_path: Path) -> None
         await dashboard.page.get_by_role("link", name="Approvals").first.click()
         await dashboard.sees("Order 20 is refunded.")
         await tab.page.reload()
-        await tab.press("Approve")
+        await dashboard.press("Approve")
         await tab.sees("Thank you for your patience. Order 20 is refunded.")
 
 
-async def test_the_page_reopens_a_stream_unless_its_ticket_is_gone(tmp_path: Path) -> None:
-    async with chromium() as browser, served(tmp_path / "run") as url:
-        tab = await browser.tab()
-        await tab.open(url)
-        await tab.page.route("**/events", lambda route: route.fulfill(status=502), times=3)
-        await tab.press("Send")
-        await tab.press("Approve")
-        await tab.sees("Thank you for your patience. Order 20 is refunded.")
-        await tab.page.route("**/events", lambda route: route.fulfill(status=404))
-        await tab.page.reload()
-        await tab.sees("This ticket no longer exists.")
+@pytest.fixture
+def deployed(monkeypatch: pytest.MonkeyPatch):
+    """A node and a worker, and the socket on which they expect the web server."""
+    pytest.importorskip("openai")
+    with socket.create_server(("127.0.0.1", free_port())) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        monkeypatch.setenv("OPENAI_BASE_URL", f"{url}/v1")
+        for name in ("OPENAI_API_KEY", "SUPPORT_MODEL", "SUPPORT_BANK_SECRET"):
+            monkeypatch.setenv(name, "scripted")
+        with playground("examples.support.desk", agents=1, nodes=1) as place:
+            yield place.fleet, listener, url
+
+
+@pytest.mark.timeout(300)
+async def test_a_reload_a_502_and_a_killed_worker_in_the_middle_of_an_answer(deployed) -> None:
+    fleet, listener, url = deployed
+    app, killed = web.create_app(), asyncio.Event()
+
+    async def with_a_stuck_model(scope, receive, send) -> None:
+        async def held(message) -> None:
+            if scope.get("path", "").startswith("/v1") and b'" Order"' in message.get("body", b""):
+                await killed.wait()
+            await send(message)
+
+        await app(scope, receive, held)
+
+    server = web.server(with_a_stuck_model)
+    serving = asyncio.create_task(server.serve([listener]))
+    try:
+        async with chromium() as browser:
+            tab = await browser.tab()
+            lines = tab.page.locator("#chat p").all_inner_texts
+            start = ["Where is order 21?", *['order_status {"order":21}'] * 2]
+            await tab.open(url)
+            await tab.page.get_by_label("Message").fill(start[0])
+            await tab.press("Send")
+            await tab.sees("patience.")
+            await tab.page.route("**/ag-ui", lambda route: route.fulfill(status=502), times=1)
+            await tab.page.reload()
+            await tab.sees("patience.")
+            assert await lines() == [*start, "Thank you for your patience."]
+            await asyncio.to_thread(fleet.kill, "a1")
+            killed.set()
+            fleet.start("a2")
+            expected = [*start, "Thank you for your patience. Order 21 is on its way."]
+            for _ in ("streamed", "stored"):
+                await tab.page.locator("#send:enabled").wait_for()
+                assert await lines() == expected
+                await tab.page.reload()
+    finally:
+        server.should_exit = True
+        await serving
 
 
 @pytest.mark.timeout(900)
@@ -95,13 +139,12 @@ async def test_a_small_real_model_answers(tmp_path: Path, monkeypatch: pytest.Mo
         ):
             while (await http.get(f"http://127.0.0.1:{port}/health")).status_code != 200:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)  # the model is still loading
-            ticket = {"customer": "ada", "text": "Where is my order 21?"}
-            (await http.post("/tickets", json={"id": "t1", "ticket": ticket})).raise_for_status()
-            stream = (await http.get("/tickets/t1/events")).text
-    events = [
-        (name, json.loads(data)) for name, data in re.findall(r"event: (\w+)\ndata: (.*)", stream)
-    ]
-    tokens = [data for name, data in events if name == "token"]
-    print(f"the model answered {events[-1][1]!r}")
+            parts = [{"type": "text", "text": "Where is my order 21?"}]
+            body = {"id": "ada", "messages": [{"id": "m1", "role": "user", "parts": parts}]}
+            stream = (await http.post("/chat/vercel", json=body)).text
+            stored = (await http.get("/chat/vercel/ada")).json()[-1]["parts"][-1]["text"]
+    events = map(json.loads, re.findall(r"data: (\{.*)", stream.rpartition("reset-step")[2]))
+    tokens = [one["delta"] for one in events if "delta" in one]
+    print(f"the model answered {stored!r}")
     assert len(tokens) > 1
-    assert events[-1] == ("end", "".join(tokens))
+    assert stored == "".join(tokens)
