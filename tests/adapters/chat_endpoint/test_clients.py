@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -16,12 +15,12 @@ from examples.playground import ROOT, playground
 from tests.support import chat_shop
 from tests.support.chat import Site, brief
 from tests.support.chat_shop import ASKED, BOUGHT
+from tests.support.nodejs import NODE_DIR, needs_node
 from tests.support.pages import Page
 from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("protocol", ["vercel", "ag-ui"])]
 
-FOLDER = ROOT / "tests" / "node"
 SNIPPETS = dict(zip(("vercel", "ag-ui"), Page("guides/chat.md").blocks("js"), strict=True))
 
 
@@ -40,9 +39,7 @@ class Driver:
 
 @contextmanager
 def driven(*arguments):
-    if not shutil.which("node") or not (FOLDER / "node_modules").exists():
-        pytest.skip("needs Node.js 22 and the packages in tests/node")
-    command, pipe = ["node", FOLDER / "chat_client.mjs", *arguments], subprocess.PIPE
+    command, pipe = [needs_node(), NODE_DIR / "chat_client.mjs", *arguments], subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, encoding="utf-8") as process:
         try:
             yield Driver(process)
