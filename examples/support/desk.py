@@ -26,7 +26,7 @@ from coord.integrations.chat import Turn, call_tool, chat_task
 from examples.support import model, shop
 from examples.support.model import Message
 
-agent = Agent(queue="support")
+agent = Agent(queue="support", record_inputs=True)
 
 TONE = "Answer briefly."
 MAX_TURNS = 4

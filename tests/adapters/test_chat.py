@@ -7,13 +7,23 @@ import tracemalloc
 import pytest
 from starlette.responses import Response
 
-from agentnode import Agent, Context, Node, PermanentError, WaitTimeoutError, days, hours, key
+from agentnode import (
+    Agent,
+    Context,
+    Node,
+    PermanentError,
+    WaitTimeoutError,
+    days,
+    hours,
+    key,
+    minutes,
+)
 from coord.integrations.chat import Turn, call_tool, chat_app, chat_task, conversation, following
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support import chat_shop
 from tests.support.chat import Site
 from tests.support.chat_shop import ASKED, BOUGHT, shop, speak
-from tests.support.pages import Page
+from tests.support.pages import Page, Shell
 
 
 @pytest.fixture
@@ -35,7 +45,6 @@ async def test_an_approval_is_answered_days_later(cluster, site):
     assert (await site.say("tea")).shown == ASKED
     await cluster.advance(days=3)
     assert (await site.resume()).shown == ASKED
-    assert (await site.say("more")).status == 409
     assert (await site.decide(True)).shown == BOUGHT
     await cluster.advance(days=30)
     assert (await site.say("tea")).shown == BOUGHT
@@ -82,7 +91,7 @@ async def test_a_failure_leaves_the_answer_exact(cluster, site, fault, word):
 async def test_stop_keeps_the_answer_so_far(cluster, site):
     call = site.say("tea")
     await call.sees("has ")
-    await cluster.advance(100)
+    await cluster.advance(0.1)
     assert (await site.stop()).status == 204
     assert (await call).shown == [*ASKED[:2], "north has ", "south has "]
     assert call.events[-1] == {"type": "abort"}
@@ -116,6 +125,46 @@ async def test_concurrent_repeats_start_one_turn(site):
     assert await site.answers() == [["history"]]
 
 
+async def test_messages_during_an_answer_are_answered_in_order(cluster):
+    async def reply(ctx, turn):
+        await ctx.sleep(minutes(1))
+        return f"{turn.text} {len(turn.messages)}"
+
+    site, calls = serve(cluster, reply), []
+    for text in "abcdefghij":
+        calls.append(site.say(text))
+        await calls[-1].sees("start")
+    assert (await site.say("k")).status == 429
+    expected = [[f"{text} {2 * at + 1}"] for at, text in enumerate("abcdefghij")]
+    assert (await site.resume()).shown == expected[-1]
+    assert [(await one).shown for one in calls] == await site.answers() == expected
+
+
+async def test_a_message_instead_of_a_decision_withdraws_the_request(cluster, site):
+    await site.say("tea")
+    late = await site.decided(True)
+    assert (await site.say("history")).shown[0].endswith("south has tea |history")
+    await site.post(late)
+    assert (await site.answers())[0] == [*ASKED[:-1], ("buy", {"item": "tea"}, "output-error")]
+    assert await cluster.client.tasks.approvals() == []
+
+
+@pytest.mark.parametrize("age_days", [0, 30])
+async def test_erasing_a_label_removes_the_conversation(cluster, age_days):
+    async def reply(ctx, turn):
+        await speak(ctx, "Hello there.")
+
+    site = serve(cluster, reply, labels={"customer": key("conversation")})
+    other = Site(name="ada2", app=site.app)
+    await asyncio.gather(site.say("a"), other.say("a"))
+    await cluster.client.topics.publish("chat/shared", "", headers={"customer": "ada"})
+    await cluster.advance(days=age_days)
+    await Shell(cluster.client.endpoints).run("coord erase --label customer=ada --yes")
+    assert (await site.answers(), await other.answers()) == ([], [["Hello there. "]])
+    assert len(await cluster.client.topics.list("chat/")) == 2
+    assert (await site.say("a")).shown == ["Hello there. "]
+
+
 async def test_the_server_adds_turns_in_order(cluster, site):
     await cluster.advance(seconds=1)
     payload = json.dumps({"conversation": "ada", "text": "fail"}).encode()
@@ -123,7 +172,8 @@ async def test_the_server_adds_turns_in_order(cluster, site):
     assert await (await shop.submit("ada", "history")).result() == "fail|Let me look. |history"
 
 
-async def test_descendants_outlive_an_approval_by_staff(cluster):
+@pytest.mark.parametrize(("roles", "listed"), [([], []), (["manager"], ["refund"])])
+async def test_descendants_outlive_an_approval_by_staff(cluster, roles, listed):
     agent = Agent()
     say = agent.task()(chat_shop.say.function)
 
@@ -139,9 +189,9 @@ async def test_descendants_outlive_an_approval_by_staff(cluster):
 
     async def reply(ctx, turn):
         await call_tool(ctx, middle)
-        await ctx.approve("refund", "secret", roles=["manager"])
+        await ctx.approve("refund", "secret", roles=roles)
 
-    site = serve(cluster, reply, agent)
+    site = serve(cluster, reply, agent, user_approvals=listed)
     call = site.say("go")
     await call.sees("requested")
     (request,) = await cluster.client.tasks.approvals()
@@ -172,7 +222,7 @@ async def test_parallel_approvals_of_a_child(cluster):
     async def reply(ctx, turn):
         await ctx.call(ask)
 
-    site = serve(cluster, reply, agent)
+    site = serve(cluster, reply, agent, user_approvals="pay")
     first, second = (await site.say("go")).shown
     assert (first, second) == (("pay", 1, "approval-requested"), ("pay", 2, "approval-requested"))
     paid = ("pay", 1, {"approved": True})
@@ -189,7 +239,7 @@ async def test_a_deploy_cannot_change_what_was_approved(cluster, how):
             await speak(ctx, item)
             return f"Bought {await ctx.approve('buy', item)}."
 
-        return serve(cluster, reply)
+        return serve(cluster, reply, user_approvals=["buy"])
 
     site = deploy("tea")
     task_id = (await site.say("go")).events[0]["messageId"]

@@ -30,17 +30,26 @@ DISTRIBUTIONS = {
 # Optional distributions, and the only modules or packages that may import them.
 OPTIONAL = {
     "a2a": {"coord.integrations.a2a"},
-    "agents": {"coord.integrations.openai_agents", "coord.integrations.chat.frameworks.openai_agents"},
+    "agents": {
+        "coord.integrations.openai_agents",
+        "coord.integrations.chat.frameworks.openai_agents",
+    },
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
     "distributed": {"coord.integrations.dask"},
-    "langchain-core": {"coord.integrations.langgraph", "coord.integrations.chat.frameworks.langgraph"},
+    "langchain-core": {
+        "coord.integrations.langgraph",
+        "coord.integrations.chat.frameworks.langgraph",
+    },
     "langgraph": {"coord.integrations.langgraph"},
     "mcp": {"coord.integrations.mcp"},
     "ormsgpack": {"coord.integrations.langgraph"},
     "openai": {"coord.integrations.openai_agents"},
     "opentelemetry": {"coord.tracing.export", "coord.tracing.spans"},
-    "pydantic-ai": {"coord.integrations.pydantic_ai", "coord.integrations.chat.frameworks.pydantic_ai"},
+    "pydantic-ai": {
+        "coord.integrations.pydantic_ai",
+        "coord.integrations.chat.frameworks.pydantic_ai",
+    },
     "pytest": {"coord.pytest_plugin", "chaos.testing"},
     "pytest-asyncio": {"coord.pytest_plugin"},
     "resvg-py": {"chaos.report.png"},

@@ -39,7 +39,7 @@ async function vercel(id, snippet) {
     messages,
     status: "ready",
     snapshot: (value) => structuredClone(value),
-    pushMessage: (message) => state.messages.push(structuredClone(message)),
+    pushMessage: (message) => state.messages.push(message), // without a copy, as in useChat
     popMessage: () => state.messages.pop(),
     replaceMessage: (index, message) => (state.messages[index] = structuredClone(message)),
   };
@@ -73,7 +73,7 @@ async function agUi(id, snippet) {
     state,
     say(content) {
       agent.addMessage({ id: crypto.randomUUID(), role: "user", content });
-      return run();
+      return run({ resume: agent.pendingInterrupts.map(({ id }) => ({ interruptId: id, status: "cancelled" })) });
     },
     retry: () => run(last),
     decide(approved) {

@@ -20,10 +20,11 @@ BOUGHT = [*ASKED[:-1], ("buy", {"item": "tea"}, {"approved": True}), "I bought t
 
 
 async def speak(ctx: Context, text: str) -> None:
-    async def model(text: str) -> None:
+    async def model(text: str) -> str:
         for word in text.split():
             ctx.emit(f"{word} ")
             await asyncio.sleep(0.3)
+        return text
 
     await ctx.step(model, text)
 
@@ -37,7 +38,7 @@ async def say(ctx: Context, text: str) -> None:
     await speak(ctx, text)
 
 
-@chat_task(agent, max_attempts=20)
+@chat_task(agent, user_approvals=["buy"], max_attempts=20)
 async def shop(ctx: Context, turn: Turn) -> str | None:
     if turn.text == "history":
         return "|".join(one["content"] for one in turn.messages)

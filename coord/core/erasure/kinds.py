@@ -179,7 +179,14 @@ def _mailbox(tables: ErasureTables, wanted: Wanted, topic: Name) -> Found | None
 
 
 def _topic(tables: ErasureTables, wanted: Wanted, name: Name) -> Found | None:
-    return None if name[1].startswith(TOPIC_PREFIX) else Found(name[1])
+    """The transcript of a chat has its labels in the headers of its first message."""
+    if name[1].startswith(TOPIC_PREFIX):
+        return None
+    topic = tables.mail.topics.topics[name]
+    first = tables.mail.topics.messages.get((topic.id, topic.first_offset))
+    if first is not None and name[1].startswith("chat/") and "coord_chat" in dict(first.headers):
+        return wanted.compare(name[1], first.headers)
+    return Found(name[1])
 
 
 def _remove_topic(ctx: Context, tables: ErasureTables, name: Name) -> None:

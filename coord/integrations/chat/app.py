@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -11,7 +12,6 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 from starlette.applications import Starlette
-from starlette.concurrency import run_in_threadpool
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
@@ -19,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 
 from agentnode.sdk.function import TaskFunction
 from coord.client import CoordError
-from coord.integrations.chat.conversation import ChatError, Conversation, check_id
+from coord.integrations.chat.conversation import MAX_UNFINISHED, ChatError, Conversation, check_id
 from coord.integrations.chat.parts import Exchange
 from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.chat.protocols.base import Post, Protocol
@@ -30,6 +30,7 @@ Authorize = Callable[[Request, str], Awaitable[str | bool | None] | str | bool |
 
 MAX_BODY_BYTES: Final = 16 * 1024 * 1024  # clients post the whole conversation
 _PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
+_KEEP_ALIVE: Final = ":\n\n"  # proxies close idle connections
 _UNAVAILABLE: Final = "The chat is unavailable. Send the request again."
 _EDITED: Final = "A stored message cannot be edited or answered again. Send a new message."
 
@@ -91,8 +92,8 @@ class _Endpoint:
             turn = await self._start(conversation, post.message_id, post.text, user)
         elif turn.text != post.text or (post.is_regeneration and turn != turns[-1]):
             raise ChatError(409, _EDITED)
-        if turn is not None and post.decisions:
-            await conversation.decide(turn, post.decisions, user)
+        if post.decisions:
+            await conversation.decide(post.decisions, user)
         return _Stream(self._protocol(post), conversation, turn)
 
     async def messages(self, request: Request) -> Response:
@@ -105,18 +106,19 @@ class _Endpoint:
         conversation, _ = await self._open(request, request.path_params["id"])
         if (turn := _latest(conversation)) is None:
             return Response(status_code=204, headers=_PRIVATE)
-        return _Stream(self._protocol(Post(conversation.name)), conversation, turn)
+        post = Post(conversation.name, unfinished={one.task_id for one in conversation.running})
+        return _Stream(self._protocol(post), conversation, turn)
 
     async def stop(self, request: Request) -> Response:
         conversation, _ = await self._open(request, request.path_params["id"])
-        await conversation.stop()
+        await conversation.stop(*conversation.running)
         return Response(status_code=204)
 
     async def _open(self, request: Request, name: str) -> tuple[Conversation, str]:
         check_id("conversation", name)
         if inspect.iscoroutinefunction(self._authorize):
             user = await self._authorize(request, name)
-        elif inspect.isawaitable(user := await run_in_threadpool(self._authorize, request, name)):
+        elif inspect.isawaitable(user := await asyncio.to_thread(self._authorize, request, name)):
             user = await user
         if not isinstance(user, str | bool | None):  # an error response would count as true
             raise TypeError(
@@ -131,10 +133,8 @@ class _Endpoint:
         self, conversation: Conversation, message_id: str, text: str, user: str
     ) -> Exchange:
         conversation.check_new(message_id, text)
-        if conversation.running:
-            raise ChatError(
-                409, "The previous answer is unfinished. Wait, answer its approvals, or stop it."
-            )
+        if len(conversation.running) >= MAX_UNFINISHED:
+            raise ChatError(429, "Too many messages are waiting. Wait for the answer, or stop it.")
         key = "chat/" + sha256(f"{conversation.topic}/{message_id}".encode()).hexdigest()
         task = self._task.options(idempotency_key=key)
         handle = await task.submit(conversation.name, text, message_id, user)
@@ -143,8 +143,7 @@ class _Endpoint:
 
 
 def _latest(conversation: Conversation) -> Exchange | None:
-    """Return the turn that is being answered, or else the last one."""
-    return next(iter(conversation.running or conversation.turns[-1:]), None)
+    return next(reversed(conversation.turns), None)
 
 
 class _Stream(StreamingResponse):
@@ -163,12 +162,23 @@ class _Stream(StreamingResponse):
 async def _events(
     protocol: Protocol, conversation: Conversation, turn: Exchange | None
 ) -> AsyncGenerator[str]:
-    yield protocol.begin([] if turn is None else conversation.before(turn), turn)
+    yield protocol.start()
     try:
+        before = [] if turn is None else conversation.before(turn)
+        yield protocol.select([await conversation.current(one) for one in before], turn)
         if turn is not None:
+            awaited = [one for one in before if one.status == "running" or protocol.lacks(one)]
+            for one in awaited:
+                if is_sent := protocol.lacks(one):
+                    yield protocol.select(conversation.before(one), one)
+                async with aclosing(conversation.follow_to_end(one)) as states:
+                    async for state in states:
+                        yield (is_sent and protocol.update(state)) or _KEEP_ALIVE
+            if awaited:
+                yield protocol.select(conversation.before(turn), turn)
             async with aclosing(conversation.follow(turn)) as states:
                 async for state in states:
-                    yield protocol.update(state) or ":\n\n"  # proxies close idle connections
+                    yield protocol.update(state) or _KEEP_ALIVE
     except CoordError as error:
         _logger.warning("the stream of conversation %r failed: %s", conversation.name, error)
         yield protocol.end(_UNAVAILABLE)

@@ -3,21 +3,23 @@
 Submitting a turn's task is what accepts a message. Both the web process and the task record the
 start, so either may die. The task records its own answer, and any reader records that of a task
 that was cancelled or has died. Duplicates are harmless: the first record of the highest rank
-counts."""
+counts. The first record's headers are its turn's labels, by which `coord erase` finds the topic.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable
-from contextlib import closing, suppress
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from contextlib import aclosing, closing, suppress
 from typing import Final, NamedTuple
 
-from coord.client import Client, FailedPreconditionError, NotFoundError, TaskState
+from coord.client import FailedPreconditionError, NotFoundError, TaskState
 from coord.client.durations import Duration
-from coord.integrations.chat.following import Follower, read_parts
+from coord.integrations.chat.following import Follower, Viewer, read_parts
 from coord.integrations.chat.parts import Exchange, Status
 
 MAX_TURNS: Final = 1_000
+MAX_UNFINISHED: Final = 10
 MAX_BYTES: Final = 8 * 1024 * 1024
 MAX_TEXT_CHARS: Final = 100_000
 MAX_ID_BYTES: Final = 128
@@ -49,9 +51,9 @@ def check_id(what: str, value: str) -> None:
 class Conversation:
     """One reader's view of a conversation, as of its last `load`."""
 
-    def __init__(self, client: Client, prefix: str, name: str, expire_after_ms: Duration) -> None:
-        self.name, self.topic = name, prefix + name
-        self._client = client
+    def __init__(self, viewer: Viewer, prefix: str, expire_after_ms: Duration) -> None:
+        self.name, self.topic = viewer.conversation, prefix + viewer.conversation
+        self._viewer, self._client = viewer, viewer.client
         self._expire_after_ms = expire_after_ms
         self._turns: dict[str, Exchange] = {}
         self._offset = self._size = 0
@@ -80,7 +82,7 @@ class Conversation:
                 continue
             await self._read()
             if self._turns[turn.task_id].status == "running":
-                parts = await read_parts(self._client, self.name, turn.task_id, "remains")
+                parts = await read_parts(self._viewer, turn.task_id, "remains")
                 await self._write(turn.ended(status, parts))
 
     def check_new(self, message_id: str, text: str) -> None:
@@ -91,23 +93,31 @@ class Conversation:
         if len(self._turns) >= MAX_TURNS or self._size >= MAX_BYTES:
             raise ChatError(409, "This conversation has reached its size limit. Start a new one.")
 
+    async def create(self) -> None:
+        """Create the topic, or postpone its expiry."""
+        await self._client.topics.create(
+            self.topic, max_age_ms=0, expire_after_ms=self._expire_after_ms
+        )
+
     async def add(self, turn: Exchange) -> None:
         """Record the start of a turn whose task exists."""
-        if not self._turns:
-            await self._client.topics.create(
-                self.topic, max_age_ms=0, expire_after_ms=self._expire_after_ms
-            )
-        await self._write(turn)
+        if self._turns:
+            await self._write(turn)
+        else:
+            task = await self._client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
+            await self.create()
+            await self._write(turn, task.labels)
 
     async def current(self, turn: Exchange) -> Exchange:
         """Return a turn with its answer so far."""
         if turn.status != "running":
             return turn
-        return turn._replace(parts=await read_parts(self._client, self.name, turn.task_id))
+        return turn._replace(parts=await read_parts(self._viewer, turn.task_id))
 
-    async def decide(self, turn: Exchange, decisions: Iterable[Decision], user: str) -> None:
-        """Answer those requests that this turn is waiting for. The first decision is final."""
-        asked = {one.approval for one in (await self.current(turn)).asking}
+    async def decide(self, decisions: Iterable[Decision], user: str) -> None:
+        """Answer those requests that are waiting for the user. The first decision is final."""
+        turns = [await self.current(one) for one in self.running]
+        asked = {one.approval for turn in turns for one in turn.asking}
         for approval, approved, reason in decisions:
             if approval in asked:
                 asked.remove(approval)
@@ -122,9 +132,9 @@ class Conversation:
                         reason=reason,
                     )
 
-    async def stop(self) -> None:
-        """Cancel the unfinished turns, and keep what they have answered."""
-        for turn in reversed(self.running):
+    async def stop(self, *turns: Exchange) -> None:
+        """Cancel turns, and keep what they have answered."""
+        for turn in reversed(turns):
             with suppress(FailedPreconditionError, NotFoundError):  # it has just finished
                 await self._client.tasks.cancel(turn.task_id, "stopped by the user")
         await self.load()
@@ -133,7 +143,7 @@ class Conversation:
         """Yield the states of a turn until it has ended or needs the user's decision. An unchanged
         state is repeated now and then."""
         while (turn := self._turns[turn.task_id]).status == "running":
-            with closing(Follower(self._client, self.name, turn.task_id, "live")) as follower:
+            with closing(Follower(self._viewer, turn.task_id, "live")) as follower:
                 follower.start(lambda: _beat(follower.changed))
                 while not follower.has_ended:
                     await follower.wait()
@@ -147,6 +157,18 @@ class Conversation:
             await self.load()
         yield turn
 
+    async def follow_to_end(self, turn: Exchange) -> AsyncGenerator[Exchange]:
+        """Follow a turn that a newer message waits for. The user has moved on, so stop the turn if
+        it needs their decision."""
+        while True:
+            async with aclosing(self.follow(turn)) as states:
+                async for state in states:
+                    if not state.asking:
+                        yield state
+            if state.status != "running":
+                return
+            await self.stop(turn)
+
     async def _status_of(self, turn: Exchange) -> Status:
         try:
             task = await self._client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
@@ -156,8 +178,8 @@ class Conversation:
             return "running"
         return "stopped" if task.state is TaskState.CANCELLED else "failed"
 
-    async def _write(self, turn: Exchange) -> None:
-        await self._client.topics.publish(self.topic, turn.record(), create=False)
+    async def _write(self, turn: Exchange, labels: Mapping[str, str] | None = None) -> None:
+        await self._client.topics.publish(self.topic, turn.record(), headers=labels, create=False)
         await self._read()
 
     async def _read(self) -> None:

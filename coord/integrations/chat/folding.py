@@ -104,7 +104,7 @@ class Fold:
         )
 
     def ask_staff(self, signal: str) -> None:
-        """Add a request that needs a role. The user sees neither its content nor the reason."""
+        """Add a request that the user cannot decide, without its content or the reason."""
         value = {"name": signal.split(":", 2)[2], "state": "requested"}
         self.add(Part("", "data", value, "approval"), signal)
 

@@ -10,7 +10,7 @@ import json
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import aclosing, closing, suppress
 from functools import partial
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from agentnode.handler.chat import MARKER
 from agentnode.replay.output import CHAT_LABEL
@@ -41,11 +41,17 @@ Mode = Literal["stored", "remains", "live"]
 """What to read: the journals, also what cancelled tasks did not store, or all until the end."""
 
 
-async def read_parts(
-    client: Client, conversation: str, task_id: str, mode: Mode = "stored"
-) -> tuple[Part, ...]:
+class Viewer(NamedTuple):
+    """The user of a conversation, who may decide the `approvals` with these names."""
+
+    client: Client
+    conversation: str
+    approvals: frozenset[str]
+
+
+async def read_parts(viewer: Viewer, task_id: str, mode: Mode = "stored") -> tuple[Part, ...]:
     """Return the answer of a turn as it is now."""
-    with closing(Follower(client, conversation, task_id, mode)) as follower:
+    with closing(Follower(viewer, task_id, mode)) as follower:
         while follower.jobs:
             await follower.wait()
         return follower.parts()
@@ -55,8 +61,8 @@ class Follower:
     """Reads only while its owner is in `wait`, so a stalled owner accumulates nothing here.
     `needs_user` is set when a task has suspended with a request that the user can decide."""
 
-    def __init__(self, client: Client, conversation: str, task_id: str, mode: Mode) -> None:
-        self.client, self.conversation, self.mode = client, conversation, mode
+    def __init__(self, viewer: Viewer, task_id: str, mode: Mode) -> None:
+        self.viewer, self.mode = viewer, mode
         self.changed, self.wanted = asyncio.Event(), asyncio.Event()
         self.jobs: set[asyncio.Task[None]] = set()
         self.size = 0
@@ -106,7 +112,7 @@ class _Run:
     """A task or a workflow that is being read."""
 
     def __init__(self, follower: Follower, run_id: str) -> None:
-        self._follower, self._client, self._id = follower, follower.client, run_id
+        self._follower, self._client, self._id = follower, follower.viewer.client, run_id
         self._children: dict[str, _Run] = {}
         self._size = 0
         self._omission = ""
@@ -153,7 +159,7 @@ class _Task(_Run):
     async def _read(self) -> None:
         tasks, mode = self._client.tasks, self._follower.mode
         task = await tasks.get(self._id, omit_payload=True, omit_large=True, timeout_ms=_OUTAGE_MS)
-        if task.labels.get(CHAT_LABEL) != self._follower.conversation:
+        if task.labels.get(CHAT_LABEL) != self._follower.viewer.conversation:
             return
         if mode == "live":
             await self._take_all(tasks.stream(self._id, timeout_ms=_OUTAGE_MS))
@@ -200,7 +206,8 @@ class _Task(_Run):
         if not entries or entries[0].signal != signal:  # an operator has discarded it
             return
         data = entries[0].outcome
-        if json.loads(entries[0].detail)["roles"] or data.startswith(BYTES_MARK):
+        is_listed = signal.split(":", 2)[2] in self._follower.viewer.approvals
+        if not is_listed or json.loads(entries[0].detail)["roles"] or data.startswith(BYTES_MARK):
             self._fold.ask_staff(signal)
         elif self._admit(len(data)):
             is_live = self._follower.mode == "live"

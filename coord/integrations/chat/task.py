@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from coord.client import Client
 from coord.client.durations import Duration
 from coord.client.serializer.annotations import signature_of
 from coord.integrations.chat.conversation import ChatError, Conversation, check_id
-from coord.integrations.chat.following import read_parts
+from coord.integrations.chat.following import Viewer
 from coord.integrations.chat.parts import Exchange, Part, text_of
 from coord.integrations.chat.turn import Turn
 
@@ -25,13 +25,21 @@ _UNSUPPORTED: Final = ("concurrency", "cache_ms", "debounce", "hedge_after_ms")
 
 
 def chat_task(
-    agent: Agent, *, history: int = 50, expire_after_ms: Duration = 0, **options: Any
+    agent: Agent,
+    *,
+    user_approvals: Iterable[str] = (),
+    history: int = 50,
+    expire_after_ms: Duration = 0,
+    **options: Any,
 ) -> Callable[[Handler], TaskFunction[..., str]]:
     """Declare `async def handler(ctx, turn)` as the task that answers chat messages.
 
     The answer consists of what the handler and its children emit, and the text that it returns.
     The task's arguments are `conversation`, `text`, `message_id` and `user`, and its result is the
     answer's text. The turns of a conversation run in order.
+
+    `user_approvals` names the approvals that the chat's user decides. All others, and all with
+    `roles`, wait for an operator.
 
     The handler gets the last `history` turns. A conversation is deleted `expire_after_ms` after
     its last message, by default never. The other options are those of `Agent.task`.
@@ -40,6 +48,9 @@ def chat_task(
         raise TypeError("write the decorator with an agentnode.Agent: @chat_task(agent)")
     if history < 0:
         raise ValueError(f"history must be a number of turns, not {history}")
+    names = [user_approvals] if isinstance(user_approvals, str) else list(user_approvals)
+    if not all(isinstance(one, str) for one in names):
+        raise TypeError('user_approvals must list the names of approvals or tools, as in ["buy"]')
     for name in options:
         if name.startswith(_UNSUPPORTED):
             raise TypeError(
@@ -66,7 +77,9 @@ def chat_task(
             setattr(turn, name, getattr(handler, name))
         task = agent.task(**options)(turn)
         prefix = f"chat/{task._options['queue']}/{task.name}/"
-        chat = vars(task)["_chat"] = Chat(handler, prefix, history, expire_after_ms)
+        chat = vars(task)["_chat"] = Chat(
+            handler, prefix, frozenset(names), history, expire_after_ms
+        )
         return task
 
     return declare
@@ -78,12 +91,17 @@ class Chat:
 
     handler: Handler
     prefix: str
+    user_approvals: frozenset[str]
     history: int
     expire_after_ms: Duration
 
+    def _view(self, client: Client, name: str) -> Conversation:
+        viewer = Viewer(client, name, self.user_approvals)
+        return Conversation(viewer, self.prefix, self.expire_after_ms)
+
     async def open(self, client: Client, name: str) -> Conversation:
         check_id("conversation", name)
-        conversation = Conversation(client, self.prefix, name, self.expire_after_ms)
+        conversation = self._view(client, name)
         await conversation.load()
         return conversation
 
@@ -105,7 +123,10 @@ class Chat:
 
         async def read_answer() -> dict[str, Any]:
             await commit_output(ctx)
-            parts = await read_parts(ctx.client, name, ctx.task_id)
+            conversation = self._view(ctx.client, name)
+            if self.expire_after_ms:  # it may have expired during a wait
+                await conversation.create()
+            parts = (await conversation.current(own())).parts
             if returned and not _letters(text_of(parts)).endswith(_letters(returned)):
                 parts += (Part(f"{ctx.task_id}-result", "text", returned),)
             return own().ended("completed", parts).record()
@@ -124,7 +145,9 @@ class Chat:
                 " with ctx.emit"
             )
         record = await ctx.step(read_answer, key="chat answer")
-        await ctx.publish(self.prefix + name, record, call_key="chat transcript")
+        await ctx.publish(
+            self.prefix + name, record, headers=ctx.labels, call_key="chat transcript"
+        )
         return text_of(Exchange.from_record(record).parts)
 
 

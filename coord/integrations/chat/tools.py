@@ -69,7 +69,7 @@ class ToolCalls:
 async def rejection(
     ctx: Context, name: str, content: Any, timeout_ms: Duration | None = None
 ) -> str | None:
-    """Ask the user. Return None for an approval, and otherwise a message for the model."""
+    """Ask a person. Return None for an approval, and otherwise a message for the model."""
     content = _plain(content)
     try:
         approved = await ctx.approve(name, content, timeout_ms=timeout_ms)
@@ -77,7 +77,7 @@ async def rejection(
         return denial(error.reason)
     except WaitTimeoutError:
         return denial("The request timed out.")
-    return None if approved == content else denial("The user approved other arguments.")
+    return None if approved == content else denial("Other arguments were approved.")
 
 
 def _plain(value: Any) -> Any:

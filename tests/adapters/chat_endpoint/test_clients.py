@@ -71,11 +71,11 @@ async def test_a_conversation_on_a_bad_day(cluster, protocol):
         return (await site.answers() or [None])[-1]
 
     async def kill(call):
-        await call.sees("has ")
+        await call.sees('"has "')
         workers.kill()
 
     async def cut(call):
-        await call.sees("has ")
+        await call.sees('"has "')
         call.disconnect()
 
     async def bad_gateway(call):
@@ -83,7 +83,7 @@ async def test_a_conversation_on_a_bad_day(cluster, protocol):
         call.status, call.text = 502, "Bad Gateway"
 
     async def stop(call):
-        await call.sees("me ")
+        await call.sees('"me "')
         await site.stop()
 
     reload = protocol, "ada", SNIPPETS[protocol]
@@ -102,8 +102,14 @@ async def test_a_conversation_on_a_bad_day(cluster, protocol):
         await check("say", "fail", error="The assistant could not finish this answer.")
         assert (await send("say", "history", fault=bad_gateway))["error"]
         await check("retry")
+        await send("say", "tea", fault=cut)
+        assert await check("say", "tea") == ASKED  # during an answer
+        await check("say", "history")  # instead of a decision
+        if protocol == "ag-ui":
+            await site.say("history", "from another tab")
+        await check("say", "history")
         await check(*reload)
-    assert len(await site.answers()) == 6
+    assert len(await site.answers()) == 10 + (protocol == "ag-ui")
 
 
 @pytest.mark.long

@@ -38,12 +38,12 @@ SCRIPT = [("Let me look.", "price"), ("Shall I order?", "buy"), ("That is all.",
 
 
 class Shop:
-    def __init__(self, cluster, framework):
+    def __init__(self, cluster, framework, user_approvals=("buy",)):
         self.prompts, self.bought = [], []
         self.client = openai_client(httpx2.MockTransport(self.complete))
         agent, assistant = Agent(), getattr(self, framework)()
 
-        @chat_task(agent)
+        @chat_task(agent, user_approvals=user_approvals)
         async def reply(ctx, turn):
             await turn.run(assistant)
 
@@ -166,13 +166,23 @@ async def test_the_conversation_continues_after_a_denial_or_a_stop(cluster, fram
     assert shop.bought == []
 
 
+@each_framework
+async def test_by_default_an_operator_approves_a_tool(cluster, framework):
+    shop = Shop(cluster, framework, user_approvals=())
+    call = shop.site.say("tea")
+    await call.sees("requested")
+    await cluster.client.tasks.decide(call.events[0]["messageId"], "buy", approve=True)
+    approval = "approval", {"name": "buy", "state": "approved"}
+    assert (await call).shown == [*BOUGHT[:-1], approval, BOUGHT[-1]]
+
+
 async def test_a_graph_with_a_thread_and_a_plain_interrupt(cluster):
     async def ask(state):
         return {"messages": [("ai", f"{interrupt('Sure?')} {len(state['messages'])}")]}
 
     agent, graph = Agent(), StateGraph(MessagesState).add_node(ask).add_edge(START, "ask").compile()
 
-    @chat_task(agent)
+    @chat_task(agent, user_approvals=["interrupt"])
     async def reply(ctx, turn):
         await turn.run(graph, thread_id=turn.conversation)
 

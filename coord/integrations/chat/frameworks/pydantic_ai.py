@@ -39,6 +39,8 @@ async def run(
     async def decide(call: Any) -> Any:
         calls.begin(call.tool_call_id, call.tool_name, call.args_as_dict())
         reason = await rejection(ctx, call.tool_name, call.args_as_dict())
+        if reason is not None:
+            calls.end(call.tool_call_id, None, failed=True)
         return call.tool_call_id, reason is None or ToolDenied(reason)
 
     async def ask(_: Any, requests: Any) -> Any:

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterable, Iterator
-from functools import cached_property
 from typing import Any, Final, Literal
 
 from pydantic import TypeAdapter
@@ -28,6 +27,8 @@ _ANSWER_SCHEMA: Final = {
     "required": ["approved"],
     "additionalProperties": False,
 }
+# Without this, a snapshot that has no activity leaves those of the client in place.
+_OWNED: Final = {"@ag-ui/client": {"authoritativeActivityTypes": ["approval", "omitted", "output"]}}
 _CONTENT: Final = TypeAdapter(list[Content])
 
 
@@ -63,11 +64,17 @@ class _Request(Wire):
 
 
 class AgUi(Protocol):
+    def __init__(self, post: Post) -> None:
+        super().__init__(post)
+        self._run = {"threadId": post.conversation, "runId": post.run_id or uuid.uuid4().hex}
+        self._held = post.held
+
     @staticmethod
     def parse(body: bytes) -> Post:
         request = _Request.model_validate_json(body)
         decisions = [one.decision() for one in request.resume or ()]
-        post = Post(request.thread_id, decisions=decisions, run_id=request.run_id)
+        held = [one.id for one in request.messages]
+        post = Post(request.thread_id, decisions=decisions, run_id=request.run_id, held=held)
         if not request.messages or (last := request.messages[-1]).role != "user":
             return post
         is_plain = isinstance(last.content, str)
@@ -82,16 +89,18 @@ class AgUi(Protocol):
             found += [message for part in turn.parts for message in _messages(part)]
         return found
 
-    @cached_property
-    def _run(self) -> Event:
-        return {"threadId": self._post.conversation, "runId": self._post.run_id or uuid.uuid4().hex}
-
-    def _start(self) -> Event:
-        return {"type": "RUN_STARTED", **self._run}
+    def _start(self) -> Iterator[Event]:
+        yield {"type": "RUN_STARTED", **self._run}
 
     def _erase(self) -> Iterator[Event]:
         turns = [*self._earlier, self._turn._replace(parts=())] if self._turn else []
-        yield {"type": "MESSAGES_SNAPSHOT", "messages": self.messages(turns)}
+        messages = self.messages(turns)
+        ids = [one["id"] for one in messages if one["role"] != "activity"]  # as in a request
+        # The client appends the messages that it lacks, even if they belong further up.
+        if any(held != wanted for held, wanted in zip(self._held, ids, strict=False)):
+            yield {"type": "MESSAGES_SNAPSHOT", "messages": [], "metadata": _OWNED}
+        yield {"type": "MESSAGES_SNAPSHOT", "messages": messages, "metadata": _OWNED}
+        self._held = ids
 
     def _change(self, old: Part | None, new: Part) -> Iterator[Event]:
         if new.kind == "data":

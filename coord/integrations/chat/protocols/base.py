@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from typing import Annotated, Any, ClassVar, Final, NamedTuple
 
@@ -42,7 +42,8 @@ def text_in(content: Sequence[Content]) -> str:
 
 
 class Post(NamedTuple):
-    """All that is taken from a request: the user's last message, and decisions."""
+    """All that is taken from a request: the user's last message, decisions, and the IDs of the
+    messages that the client holds, and of the answers that it holds only in part."""
 
     conversation: str
     message_id: str | None = None
@@ -50,6 +51,8 @@ class Post(NamedTuple):
     decisions: Sequence[Decision] = ()
     is_regeneration: bool = False
     run_id: str = ""
+    held: Sequence[str] = ()
+    unfinished: Container[str] = ()
 
 
 class Protocol(ABC):
@@ -74,9 +77,19 @@ class Protocol(ABC):
     def messages(turns: Iterable[Exchange]) -> list[Event]:
         """Return the messages that a client has after streaming these turns."""
 
-    def begin(self, earlier: Sequence[Exchange], turn: Exchange | None) -> str:
-        self._earlier, self._turn = earlier, turn
-        return _lines([self._start(), *self._erase()])
+    def start(self) -> str:
+        return _lines(self._start())
+
+    def lacks(self, earlier: Exchange) -> bool:
+        """Return whether this response must also complete the answer of an earlier turn."""
+        return False
+
+    def select(self, earlier: Sequence[Exchange], turn: Exchange | None) -> str:
+        """Choose the turn that `update` sends, from its beginning."""
+        events = [*self._close()]
+        self._earlier, self._sent = earlier, ()
+        self._turn = turn and turn._replace(status="running", parts=())
+        return _lines([*events, *self._erase()])
 
     def update(self, turn: Exchange) -> str:
         events: list[Event] = []
@@ -99,8 +112,8 @@ class Protocol(ABC):
             if part.kind == "text" and not part.has_ended:
                 yield from self._change(part, part.ended())
 
-    @abstractmethod
-    def _start(self) -> Event: ...
+    def _start(self) -> Iterable[Event]:
+        return ()
 
     @abstractmethod
     def _erase(self) -> Iterator[Event]:

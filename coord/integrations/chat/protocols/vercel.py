@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import ClassVar, Final
+from typing import Any, ClassVar, Final
 
 from coord.integrations.chat.conversation import ChatError, Decision
 from coord.integrations.chat.parts import Exchange, Part
@@ -43,6 +43,11 @@ class _Message(Wire):
     id: str
     role: str
     parts: list[_Part]
+    metadata: Any = None
+
+    @property
+    def is_unfinished(self) -> bool:
+        return not isinstance(self.metadata, dict) or self.metadata.get("status") == "running"
 
 
 class _Request(Wire):
@@ -60,16 +65,23 @@ class Vercel(Protocol):
         request = _Request.model_validate_json(body)
         if not request.messages:
             raise ChatError(400, "The request has no message.")
+        answers = [one for one in request.messages if one.role == "assistant"]
         decisions = [
             Decision(one.approval.id, one.approval.approved is True, one.approval.reason or "")
-            for one in request.messages[-1].parts
+            for answer in answers
+            for one in answer.parts
             if one.state == "approval-responded" and one.approval is not None
         ]
+        post = Post(
+            request.id,
+            decisions=decisions,
+            is_regeneration=request.trigger == "regenerate-message",
+            unfinished={one.id for one in answers if one.is_unfinished},
+        )
         for message in reversed(request.messages):
             if message.role == "user":
-                again = request.trigger == "regenerate-message"
-                return Post(request.id, message.id, text_in(message.parts), decisions, again)
-        return Post(request.id, decisions=decisions)
+                return post._replace(message_id=message.id, text=text_in(message.parts))
+        return post
 
     @staticmethod
     def messages(turns: Iterable[Exchange]) -> list[Event]:
@@ -83,11 +95,19 @@ class Vercel(Protocol):
             ]
         return found
 
-    def _start(self) -> Event:
-        return {"type": "start", **({"messageId": self._turn.task_id} if self._turn else {})}
+    def lacks(self, earlier: Exchange) -> bool:
+        return earlier.task_id in self._post.unfinished
 
     def _erase(self) -> Iterator[Event]:
-        yield {"type": "reset-step"}
+        if self._turn is not None:
+            yield {"type": "start", "messageId": self._turn.task_id}
+            yield {"type": "reset-step"}
+            yield _status("running")
+
+    def _close(self) -> Iterator[Event]:
+        yield from super()._close()
+        if self._turn is not None and self._turn.status != "running":
+            yield _status(self._turn.status)
 
     def _change(self, old: Part | None, new: Part) -> Iterator[Event]:
         if new.kind == "data":
@@ -104,7 +124,6 @@ class Vercel(Protocol):
 
     def _finish(self, error: str) -> Iterator[Event]:
         status = self._turn.status if self._turn else "completed"
-        yield {"type": "message-metadata", "messageMetadata": {"status": status}}
         if error:
             yield {"type": "error", "errorText": error}
         elif status == "stopped":
@@ -114,6 +133,10 @@ class Vercel(Protocol):
                 "type": "finish",
                 "finishReason": "tool-calls" if status == "running" else "stop",
             }
+
+
+def _status(status: str) -> Event:
+    return {"type": "message-metadata", "messageMetadata": {"status": status}}
 
 
 def _tool_events(old: Part | None, new: Part) -> Iterator[Event]:
