@@ -50,7 +50,7 @@ async def read(port: int, path: str, name: str, chunks: int) -> list[tuple[float
 async def measure(web: psutil.Process, port: int, path: str, streams: int, seconds: int) -> bool:
     async with asyncio.timeout(120):
         await read(port, path, "warm-up", 1)
-    chunks, began, first_s = 10 * (RAMP_S + seconds), time.monotonic(), []
+    chunks, began, first_s = 10 * (RAMP_S + seconds), time.monotonic(), list[float]()
 
     async def stream(number: int) -> list[tuple[float, float]]:
         await asyncio.sleep((RAMP_S - 0.1) * number / streams)

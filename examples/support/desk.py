@@ -138,7 +138,7 @@ async def look_up(ctx: Context, order: int) -> str:
     async def order_status(order: int) -> str:
         return await shop.status_of(ctx.client, order)
 
-    return await call_tool(ctx, order_status, order=order)
+    return str(await call_tool(ctx, order_status, order=order))
 
 
 # Two customers can ask about one order. With this key, the second sees the first one's refund.
