@@ -23,8 +23,8 @@ from agentnode.errors import (
     TaskCancelledError,
     WaitTimeoutError,
 )
-from agentnode.handler import chat
 from agentnode.handler.approval_content import Content
+from agentnode.replay import chat
 from agentnode.replay.calls import Call, wait_of
 from agentnode.replay.changes.rounds import STALE_APPROVAL, is_of_another_round
 from agentnode.replay.commands import command_of, perform, perform_blocking

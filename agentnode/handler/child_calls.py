@@ -22,9 +22,8 @@ from agentnode.base.logs import get_logger
 from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
 from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
-from agentnode.handler import chat
-from agentnode.handler.child_kinds import FAILURES, ChildKind
-from agentnode.replay import signals
+from agentnode.handler.child_kinds import FAILURES, ChildKind, retained
+from agentnode.replay import chat, signals
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.coroutines import DurableCall
@@ -240,7 +239,7 @@ class ChildCall(Generic[R]):
     async def _request(self, baggage: str, *, copy: bool) -> str:
         parent = Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
         token = f"{self._token}-copy" if copy else self._token
-        kind = chat.retained(self._run, self.kind)
+        kind = retained(self.kind, chat.child_retention_ms(self._run))
         submit = partial(kind.submit, self._client, token, parent, copy=copy)
         sending = when_room(self._run.held, submit)
         request = self._run.journal.start(with_baggage(baggage, sending) if baggage else sending)

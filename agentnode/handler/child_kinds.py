@@ -236,3 +236,12 @@ def _shortened(text: str) -> str:
     while len(json.dumps(text)) > _MAX_ERROR_BYTES:
         text = text[: len(text) // 2] + "..."
     return text
+
+
+def retained(child: ChildKind[R], retention_ms: int) -> ChildKind[R]:
+    """Return the child with this retention, unless it has its own."""
+    if not retention_ms:
+        return child
+    if isinstance(child, ChildTask) and not child.spec.retention_ms:
+        return replace(child, spec=replace(child.spec, retention_ms=retention_ms))
+    return replace(child, retention_ms=retention_ms) if isinstance(child, ChildWorkflow) else child

@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import uvicorn
-from coord.integrations.webhooks import webhook_app
 from starlette.applications import Starlette
 from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.responses import FileResponse, RedirectResponse
 
 from coord.integrations.chat import chat_app
+from coord.integrations.webhooks import webhook_app
 from examples.support import desk, scripted_model, shop
 
 

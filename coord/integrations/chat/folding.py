@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Protocol
 
-from agentnode.handler.chat import MARKER
+from agentnode.replay.chat import MARKER
 from coord.integrations.chat.parts import Part
 
 

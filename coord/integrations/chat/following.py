@@ -12,7 +12,7 @@ from contextlib import aclosing, closing, suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple
 
-from agentnode.handler.chat import MARKER
+from agentnode.replay.chat import MARKER
 from agentnode.replay.output import CHAT_LABEL
 from coord.client import (
     Client,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agentnode import Agent, Concurrency, Context, PermanentError, key
-from agentnode.handler.chat import begin_turn, commit_output
+from agentnode.replay.chat import begin_turn, commit_output
 from agentnode.replay.output import CHAT_LABEL
 from agentnode.sdk.function import TaskFunction
 from coord.client import Client
@@ -122,7 +122,7 @@ class Chat:
             return [one.record() for one in earlier[max(0, len(earlier) - self.history) :]]
 
         async def read_answer() -> dict[str, Any]:
-            await commit_output(ctx)
+            await commit_output(ctx._run)
             conversation = self._view(ctx.client, name)
             if self.expire_after_ms:  # it may have expired during a wait
                 await conversation.create()
@@ -135,7 +135,7 @@ class Chat:
             raise RuntimeError(
                 "a chat task needs a worker: submit it, or call agent.run(task, conversation, text)"
             )
-        begin_turn(ctx)
+        begin_turn(ctx._run)
         records = await ctx.step(read_history, key="chat history")
         turn = Turn(name, text, user, [Exchange.from_record(one) for one in records])
         returned = await self.handler(ctx, turn)

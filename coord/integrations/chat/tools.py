@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from pydantic_core import to_jsonable_python
 
 from agentnode import ApprovalRejectedError, Context, PermanentError, WaitTimeoutError
-from agentnode.handler.chat import mark
+from agentnode.replay.chat import mark
 from agentnode.sdk.function import TaskFunction
 from coord.client.durations import Duration
 from coord.integrations.chat.parts import denial, to_json

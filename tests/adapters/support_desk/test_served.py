@@ -63,6 +63,7 @@ async def test_a_refund_on_the_page_and_in_the_dashboard(tmp_path: Path) -> None
         dashboard = await browser.tab()
         await dashboard.open(f"{url}/dashboard")
         await dashboard.page.get_by_role("link", name="Approvals").first.click()
+        await dashboard.page.get_by_role("link", name="Review").click()
         await dashboard.sees("Order 20 is refunded.")
         await tab.page.reload()
         await dashboard.press("Approve")

@@ -13,7 +13,7 @@ from typing import Any, Final
 from langchain_core.messages import AIMessage, HumanMessage, ToolMessage, convert_to_messages
 
 from agentnode import Context, PermanentError
-from agentnode.handler.chat import mark
+from agentnode.replay.chat import mark
 from coord.client.durations import Duration
 from coord.integrations.agent_steps import agent_run, digest
 from coord.integrations.chat.frameworks.history import for_model
