@@ -6,7 +6,7 @@ from tests.combination.parts import Feature
 PROMPT = " ".join(map(str, range(100)))
 
 
-def count_words(prompt: str) -> int:
+def _count_words(prompt: str) -> int:
     return len(prompt.split())
 
 
@@ -20,12 +20,12 @@ class Inputs(Feature):
         return {"record_inputs": True}
 
     async def between_calls(self, ctx, program, answer):
-        await ctx.step(count_words, PROMPT)
-        await ctx.step(count_words, PROMPT + " more")
+        await ctx.step(_count_words, PROMPT)
+        await ctx.step(_count_words, PROMPT + " more")
         entries = await self.client.journal.read(ctx.task_id)
         inputs = StepInputs(entries)
         self.found += [
-            inputs.of(one.number) for one in entries if one.key.startswith("count_words")
+            inputs.of(one.number) for one in entries if one.key.startswith("_count_words")
         ]
 
     async def took_effect(self):
