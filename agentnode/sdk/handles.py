@@ -11,8 +11,18 @@ from agentnode.base.values import ValueType
 from agentnode.handler.child_handles import ChildHandle, in_order_of_ending
 from agentnode.handler.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
-from coord.client import OutputChunk, OutputEvent, Task, TaskApproval, TaskState
+from coord.client import (
+    Client,
+    NotFoundError,
+    OutputChunk,
+    OutputEnd,
+    OutputEvent,
+    Task,
+    TaskApproval,
+    TaskState,
+)
 from coord.client.tasks.convert import result_of
+from coord.client.tasks.waiting import ends_of_bursts
 from coord.terminal.progress import progress_bar
 
 R = TypeVar("R")
@@ -21,7 +31,7 @@ H = TypeVar("H", bound="Handle[Any] | ChildHandle[Any]")
 
 class Handle(Generic[R]):
     """A handle to a submitted task. `existed` is true if its idempotency key matched an existing
-    task."""
+    task. If a later submit replaces a debounced task, `result`, `status` and `stream` follow it."""
 
     def __init__(
         self,
@@ -47,11 +57,9 @@ class Handle(Generic[R]):
         end = self._end
         if end is None:
             client = await self._connections.client()
-            ends = client.tasks.as_completed(
-                [self.task_id], wait_ms=to_ms(timeout_ms), omit_payload=True
-            )
+            ends = ends_of_bursts(client._core, [self.task_id], to_ms(timeout_ms))
             with slot_lent():
-                (end,) = [task async for task in ends]
+                (end,) = [task async for task in ends if not task.merged_into]
             self._end = end
         if end.state is not TaskState.COMPLETED:
             self._end = None  # somebody may retry the task, so the next call asks again
@@ -61,7 +69,7 @@ class Handle(Generic[R]):
     async def status(self) -> TaskState:
         """Return the state of the task."""
         client = await self._connections.client()
-        return (await client.tasks.get(self.task_id, omit_payload=True, omit_large=True)).state
+        return (await _latest(client, self.task_id)).state
 
     async def info(self) -> Task:
         """Return the task's details, including its progress, worker and last error."""
@@ -73,10 +81,19 @@ class Handle(Generic[R]):
         stream starts with the output that the cluster still retains, or after the chunk `after`.
         See `client.tasks.stream` for the events."""
         client = await self._connections.client()
-        async with aclosing(client.tasks.stream(self.task_id, after=after)) as events:
-            with slot_lent():
-                async for event in events:
-                    yield event
+        task_id = self.task_id
+        if after is not None:  # the chunk may be a successor's
+            task_id = await _successor(client, task_id) or task_id
+        while True:
+            async with aclosing(client.tasks.stream(task_id, after=after)) as events:
+                with slot_lent():
+                    async for event in events:
+                        if _is_cancelled(event) and (later := await _successor(client, task_id)):
+                            task_id = later
+                            break
+                        yield event
+                    else:
+                        return
 
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
         """Send a signal, which the task receives with `ctx.wait`. Returns whether the task was
@@ -126,6 +143,27 @@ class Handle(Generic[R]):
         """Cancel the task and return its state. If its handler is running, it is cancelled too."""
         client = await self._connections.client()
         return await client.tasks.cancel(self.task_id, reason)
+
+
+async def _latest(client: Client, task_id: str) -> Task:
+    """Return a task, or the one that now runs in its place."""
+    while True:
+        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
+        if not task.merged_into:
+            return task
+        task_id = task.merged_into
+
+
+async def _successor(client: Client, task_id: str) -> str:
+    try:
+        latest = await _latest(client, task_id)
+    except NotFoundError:  # the stream decides what a purged task means
+        return ""
+    return "" if latest.task_id == task_id else latest.task_id
+
+
+def _is_cancelled(event: OutputEvent) -> bool:
+    return isinstance(event, OutputEnd) and event.state is TaskState.CANCELLED
 
 
 def task_result(kind: ValueType, task_id: str, data: bytes) -> Any:
@@ -197,11 +235,14 @@ async def _in_order_of_ending(
     for handle in handles:
         waiting.setdefault(handle.task_id, []).append(handle)
     client = await handles[-1]._connections.client()
-    ends = client.tasks.as_completed([*waiting], wait_ms=timeout_ms, omit_payload=True)
+    ends = ends_of_bursts(client._core, [*waiting], timeout_ms)
     async with aclosing(ends) as tasks:
         while waiting:
             with slot_lent():
                 task = await anext(tasks)
+            if task.merged_into:
+                waiting.setdefault(task.merged_into, []).extend(waiting.pop(task.task_id))
+                continue
             for handle in waiting.pop(task.task_id):
                 handle._end = task
                 yield handle

@@ -294,6 +294,8 @@ class Task:
     """The reason with which a worker has parked the task, if it is parked."""
     not_cached: str = ""
     """Why the result of a task with `cache_ms` is not cached, if there is a reason."""
+    merged_into: str = ""
+    """The later task of its debounced burst that has replaced this one, if any."""
 
     @property
     def finished(self) -> bool:

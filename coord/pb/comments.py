@@ -1034,6 +1034,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TaskInfo.fencing_token": "The token of the current lease; 0 if not claimed.",
     "coord.v1.TaskInfo.input": "The input of a workflow task. Only in the response to Get, and not with `omit_payload`.",
     "coord.v1.TaskInfo.lost_leases": "Attempts that ended because their lease expired or their session ended.",
+    "coord.v1.TaskInfo.merged_into": "The later task of its debounced burst that has replaced this one, and that may have been replaced in turn; empty = none.",
     "coord.v1.TaskInfo.no_claim": "With `with_claim`: why `claim` is not set.",
     "coord.v1.TaskInfo.not_cached": "Why the result of a task with `cache_ms` is not cached; empty = no reason so far.",
     "coord.v1.TaskInfo.overloads": "Attempts that were not counted because a dependency was overloaded (ERROR_CLASS_OVERLOAD).",

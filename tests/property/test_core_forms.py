@@ -147,7 +147,7 @@ def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def copied(tree: Path) -> Path:
-    ignored = shutil.ignore_patterns("*.so", "__pycache__")
+    ignored = shutil.ignore_patterns("*.so", "__pycache__", "node_modules")
     for name in COPIED:
         source = ROOT / name
         if source.is_dir():

@@ -86,6 +86,9 @@ ON_REQUEST = (
     "tests/integration/test_refund_tool.py::*",
     "tests/security/test_floods.py::*",
     "tests/security/test_fuzzing.py::*",
+    "tests/unit/testing/test_debounce.py::test_a_thousand_*",
+    "tests/unit/testing/test_receive_batch.py::test_a_thousand_*",
+    "tests/unit/testing/test_webhooks.py::test_a_thousand_*",
     # These download packages or models, or need programs that CI does not install.
     "tests/adapters/support_desk/test_served.py::test_a_small_real_model_*",
     "tests/adapters/test_frameworks.py::*",

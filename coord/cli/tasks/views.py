@@ -66,6 +66,7 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"cache_ms": task.spec.cache_ms} if task.spec.cache_ms else {}),
         **({"cached_from": task.cached_from} if task.cached_from else {}),
         **({"not_cached": task.not_cached} if task.not_cached else {}),
+        **({"merged_into": task.merged_into} if task.merged_into else {}),
         **({"parked": task.parked} if task.parked else {}),
     }
 

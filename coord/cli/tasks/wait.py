@@ -28,6 +28,9 @@ async def wait_for(
             left_ms = None if until_s is None else max(1, round((until_s - time.monotonic()) * 1e3))
             step_ms = cli.timeout_ms if left_ms is None else min(cli.timeout_ms, left_ms)
             tasks = await client.tasks.wait(task_ids, timeout_ms=step_ms)
+            if any(task.merged_into for task in tasks):
+                task_ids = [task.merged_into or task.task_id for task in tasks]
+                continue
             if all(task.finished for task in tasks) or step_ms == left_ms:
                 return tasks
     except asyncio.CancelledError:

@@ -469,7 +469,7 @@ class Tasks:
 
     def result(self, task_id: str, timeout_ms: Duration | None = None) -> bytes:
         """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
-        cancelled, and DeadlineError on timeout."""
+        cancelled, and DeadlineError on timeout. A debounced task has the result of its burst."""
         return self._loop.run(self._inner.result(task_id, timeout_ms))
 
     def stream(

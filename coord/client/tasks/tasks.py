@@ -381,8 +381,12 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
 
     async def result(self, task_id: str, timeout_ms: Duration | None = None) -> bytes:
         """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
-        cancelled, and DeadlineError on timeout."""
-        (task,) = await self.wait([task_id], omit_payload=True, timeout_ms=timeout_ms)
+        cancelled, and DeadlineError on timeout. A debounced task has the result of its burst."""
+        waiting = Waiting(self._core, True, self._core.deadline(timeout_ms))
+        (task,) = await waiting.run([task_id])
+        while task.merged_into:
+            (task,) = await waiting.run([task.merged_into])
+        (task,) = await whole_tasks(self._core, [task], None)
         if task.finished:
             return result_of(task)
         message = f"timed out waiting for task {task_id} to finish ({task.state.name.lower()})"

@@ -23,6 +23,7 @@ from coord.core.tasks.cache.sharing import (
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.lifecycle.inheriting import trace_of
 from coord.core.tasks.mail import shown_signals
 from coord.core.tasks.parking import parked_reason
@@ -68,6 +69,7 @@ class TaskInfo(NamedTuple):
     cached_from: str = ""
     parked: str = ""
     not_cached: str = ""
+    merged_into: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -159,6 +161,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         cached_from=task_id_of(task.cached_from) if task.cached_from else "",
         parked=parked_reason(task),
         not_cached=why_not_cached(task),
+        merged_into=merged_into(state.task_tables, task) if task.cause else "",
     )
 
 

@@ -101,6 +101,16 @@ def test_wait_for_several_tasks(cli: Cli) -> None:
     assert "2 tasks are not finished after 1 ms" in result.err
 
 
+def test_wait_follows_a_debounced_task(cli: Cli) -> None:
+    tasks = {
+        "t1": make_task("t1", state=TaskState.CANCELLED, merged_into="t2"),
+        "t2": make_task("t2", state=TaskState.COMPLETED, result=b"42"),
+    }
+    cli.client.replies["tasks.wait"] = lambda ids, **_: [tasks[one] for one in ids]
+    result = cli("task", "wait", "t1")
+    assert (result.code, result.out.split()[-3:]) == (0, ["t2", "completed", "42"])
+
+
 # ---- a repeated idempotency key
 
 

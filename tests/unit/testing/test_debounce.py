@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from agentnode import Agent, Concurrency, Context, Debounce, Node, TaskFailedError, key
-from coord.client import Client, CoordError, InvalidArgumentError, TaskState
+from agentnode import Agent, Concurrency, Context, Debounce, Node, TaskFailedError, gather, key
+from coord.client import Client, CoordError, DeadlineError, InvalidArgumentError, TaskState
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 from tests.support.rpc import local_node
@@ -31,6 +31,7 @@ def program(cluster, busy_s=0, version=""):
         await ctx.step(
             lambda: runs.append((edit, round((cluster.now - began).total_seconds()))), key="n"
         )
+        ctx.emit(edit)
         if busy_s:
             await ctx.sleep(busy_s * 1_000)
         return edit
@@ -61,12 +62,69 @@ async def test_a_repeated_submit_does_not_win_over_a_newer_one(cluster):
         await index.options(idempotency_key=str(n)).submit("a", n) for n in (1, 2, 1)
     ]
     assert again.task_id == first.task_id
-    with pytest.raises(TaskFailedError, match=f"superseded by task {last.task_id}"):
-        await first.result()
+    assert (await first.info()).merged_into == last.task_id
     assert await last.result() == 2
     await cluster.client.tasks.retry(first.task_id)
     assert await first.result() == 1
     assert runs == [(2, 10), (1, 10)]
+
+
+async def test_every_caller_gets_the_result_of_its_burst(cluster):
+    agent, index, runs = program(cluster)
+    cluster.work(agent)
+    first, other = await index.submit("a", 0), await index.submit("b", 0)
+
+    async def streamed(after=None):
+        return [event async for event in first.stream(after=after)]
+
+    early = asyncio.gather(
+        first.result(),
+        gather(index.handle(first.task_id), other),
+        cluster.client.tasks.result(first.task_id, 60_000),
+        streamed(),
+    )
+    await cluster.advance(1)
+    later = [await index.submit("a", edit) for edit in range(1, 21)]
+    await index.submit("b", 7)
+    assert await first.status() is TaskState.SCHEDULED
+    with pytest.raises(DeadlineError):
+        await first.result(timeout_ms=1_000)
+    *results, (chunk, end) = await early
+    assert results == [20, [20, 7], b"20"]
+    assert (chunk.value, end.state) == (20, TaskState.COMPLETED)
+    assert await streamed(chunk) == [end]
+    assert await gather(*later) == [20] * 20
+    assert len(runs) == 2
+
+
+async def test_a_caller_shares_a_cancellation_but_no_result_of_another_tenant(cluster):
+    agent, index, _ = program(cluster)
+    cluster.work(agent)
+    first, last = [await index.submit("a", edit) for edit in (1, 2)]
+    await last.cancel("not needed")
+    with pytest.raises(TaskFailedError, match="not needed"):
+        await first.result()
+    eager = index.options(concurrency_strategy="replace")
+    ann, *bobs = [
+        await eager.options(fairness_key=user).submit("a", edit)
+        for edit, user in enumerate(["ann", "bob", "bob"])
+    ]
+    with pytest.raises(TaskFailedError, match="superseded"):
+        await ann.result()
+    assert await gather(*bobs) == [2, 2]
+
+
+async def test_a_handler_gets_the_result_of_a_task_that_is_not_its_child():
+    async with LocalCluster(roles=["worker", "submitter"]) as cluster:
+        agent, index, _ = program(cluster)
+
+        @agent.task()
+        async def save(edit: int) -> int:
+            await asyncio.sleep(edit)
+            return await (await index.submit("a", edit)).result()
+
+        cluster.work(agent, slots=3)
+        assert await gather(*await save.map([1, 2])) == [2, 2]
 
 
 async def test_a_suspended_run_is_not_superseded_and_little_piles_up_behind_it(cluster):
@@ -180,8 +238,9 @@ async def test_an_older_cluster_refuses_it():
 async def test_a_thousand_bursts(cluster):
     agent, index, runs = program(cluster)
     cluster.work(agent, slots=100)
+    handles = []
     for edit in range(5):
-        await index.map([str(doc) for doc in range(1_000)], edit)
+        handles += await index.map([str(doc) for doc in range(1_000)], edit)
         await cluster.lose_leader(1)
-    await cluster.advance(60)
+    assert await gather(*handles[:2_000]) == [4] * 2_000
     assert [edit for edit, _ in runs] == [4] * 1_000

@@ -6,6 +6,7 @@ what is left of the burst's maximum wait, so its successor needs no other state.
 from __future__ import annotations
 
 from itertools import islice
+from typing import Final
 
 from coord.core.base.bounds import invalid
 from coord.core.base.context import Context
@@ -18,6 +19,8 @@ from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
+
+_MAX_HOPS: Final = 16
 
 
 def check_debounce(spec: TaskSpec) -> Rejected | None:
@@ -64,3 +67,22 @@ def supersede(ctx: Context, tables: TaskTables, queue: Queue, older: list[int], 
             old = tables.tasks.edit(serial)
             note_cause(ctx, old, Cause.MADE_WAY, by)
             cancel(ctx, tables, queue, old)
+
+
+def merged_into(tables: TaskTables, task: Task) -> str:
+    """Return the ID of a later task that runs in this one's place, or "". It skips some that were
+    replaced in turn, which saves the caller round trips."""
+    last = task
+    for _ in range(_MAX_HOPS):
+        if not last.finished or last.token or last.cause is None or last.cause[0] != Cause.MADE_WAY:
+            break
+        newer, burst = tables.tasks.get(last.cause[1]), _burst_of(last)
+        if newer is None or not burst or _burst_of(newer) != burst:
+            break  # a key's strategy also cancels tasks of other types and tenants
+        last = newer
+    return "" if last is task else last.task_id
+
+
+def _burst_of(task: Task) -> str:
+    needs = task.needs
+    return burst_name(task.type, needs) if needs is not None and task.options.debounce_ms else ""

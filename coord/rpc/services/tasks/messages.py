@@ -54,6 +54,7 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
         trace_id=info.trace_id,
         cached_from=info.cached_from,
         not_cached=info.not_cached,
+        merged_into=info.merged_into,
         parked=info.parked,
     )
     show_gang(serial_of(info.task_id), info.spec.needs, shown)
