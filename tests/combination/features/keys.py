@@ -32,11 +32,13 @@ class Supersede(Key):
 
 class Debounced(Feature):
     name = "debounce"
-    orders = ((0.9, "ann", "oat"),)
+    orders = ((1, "ann", "oat"),)
     impossible = dict.fromkeys(
         ("key", "ordered", "supersede", "hedge", "mailbox"), "it is an ordered key"
     )
-    disabled_by = dict.fromkeys(("child", "node", "schedule", "forked"), "only submits form bursts")
+    disabled_by = dict.fromkeys(
+        ("child", "node", "schedule", "forked", "retried"), "only submits form bursts"
+    )
 
     @property
     def options(self):  # older releases also import this module

@@ -12,7 +12,8 @@ class Retried(Origin):
     retries = 0
 
     async def start(self, run):
-        task = await self.trial.program.work.options(delay_ms=1_000).submit(run.order)
+        delay = {} if self.trial.has("debounce") else {"delay_ms": 1_000}
+        task = await self.trial.program.work.options(**delay).submit(run.order)
         run.root = task.task_id
         await task.cancel()
         self.retries += (await task.status()).name == "CANCELLED"
