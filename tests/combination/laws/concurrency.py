@@ -59,7 +59,9 @@ async def a_new_task_supersedes_the_oldest(trial):
 
 
 async def only_the_last_task_of_a_burst_runs(trial):
-    for tasks in trial.work_by_tenant() if trial.has("debounce") else ():
+    if not trial.has("debounce") or trial.has("retried"):  # a retried task is due immediately
+        return
+    for tasks in trial.work_by_tenant():
         for older, newer in pairwise(one for one in tasks if one.spec.debounce_ms):
             is_burst = newer.submitted_unix_ms - older.submitted_unix_ms < older.spec.debounce_ms
             if older.attempt and (is_burst or "superseded" in older.last_error):

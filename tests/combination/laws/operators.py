@@ -18,7 +18,7 @@ async def a_changed_priority_applies(trial):
     for priority, task in feature.changed.items():
         if (kept := trial.tasks[task.task_id].spec.priority) != priority:
             yield f"{task.task_id} was given priority {priority}, but has {kept}"
-    if trial.has("ordered", "cache"):  # these decide the order first
+    if trial.has("ordered", "debounce", "cache"):  # these decide the order first
         return
     calls = trial.calls_by(lambda call: call.task_id)
     queued = [calls[t.task_id] for t in feature.changed.values() if t.state is TaskState.READY]
