@@ -21,39 +21,30 @@ validation:
 
 nav:
   - Home: README.md
+  - From install to production:
+      - guides/tutorial.md
+      - guides/concepts.md
+      - guides/agents.md
+      - guides/steps.md
+      - guides/waits.md
+      - guides/choosing.md
+      - guides/costs.md
+      - guides/testing.md
   - Guides:
-      - Getting started:
-          - guides/tutorial.md
-          - guides/run-and-serve.md
-          - guides/embedded-store.md
-          - guides/tour.md
-          - guides/dashboard.md
-          - guides/guarantees.md
       - Tasks:
-          - guides/agents.md
           - guides/workers.md
-          - guides/values.md
+          - guides/run-and-serve.md
           - guides/large-values.md
-          - guides/retries.md
-          - guides/steps.md
-          - guides/side-effects.md
-          - guides/waits.md
           - guides/children.md
           - guides/streaming.md
           - guides/schedules.md
           - guides/caching.md
-          - guides/testing.md
-          - guides/debugging.md
-          - guides/notebooks.md
-          - guides/task-types.md
           - guides/deploying.md
-          - guides/changed-code.md
           - guides/replay.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md
           - guides/frameworks/openai-agents.md
-          - guides/frameworks/model-clients.md
           - guides/frameworks/a2a.md
           - guides/frameworks/mcp.md
       - Workflows:
@@ -78,13 +69,14 @@ nav:
           - guides/fairness.md
       - Inspecting runs:
           - guides/waiting-tasks.md
+          - guides/dashboard.md
           - guides/history.md
-          - guides/costs.md
           - guides/middleware.md
           - guides/tracing.md
           - guides/bulk.md
       - Clients:
           - guides/cli.md
+          - guides/tour.md
           - guides/client.md
           - guides/http.md
           - guides/typescript.md
@@ -134,6 +126,12 @@ nav:
           - reference/sdk.md
           - reference/task-options.md
           - reference/task-context.md
+          - reference/guarantees.md
+          - reference/replay-rules.md
+          - reference/task-types.md
+          - reference/embedded.md
+          - reference/model-calls.md
+          - reference/testing.md
           - reference/worker.md
           - reference/serialization.md
           - reference/exec-protocol.md

@@ -48,7 +48,7 @@ _T = TypeVar("_T")
 @dataclass(frozen=True, slots=True)
 class Retry:
     """A retry policy: the number of attempts and the backoff between them. 0 selects the cluster's
-    default. See docs/guides/retries.md."""
+    default. See docs/guides/agents.md."""
 
     max_attempts: int = 0
     _: KW_ONLY

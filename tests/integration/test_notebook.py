@@ -41,7 +41,7 @@ async def cell(tmp_path):
         try:
             client.start_channels()
             await client.wait_for_ready(90)
-            *start, stop = Page("guides/notebooks.md").blocks("python")
+            *start, stop = Page("guides/run-and-serve.md", "Notebooks").blocks("python")
             assert [await run(one) for one in start] == [None, None, "'Hello, Ada'", None]
             assert await run(HELPERS) is None
             yield run

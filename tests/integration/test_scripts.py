@@ -184,7 +184,7 @@ async def test_process_handlers_reach_the_store_and_lend_their_cpus(start, capfd
 def test_the_guide(folder, capsys):
     from starlette import testclient
 
-    save_files(Page("guides/run-and-serve.md"), folder)
+    save_files(Page("guides/run-and-serve.md", "", "Serve from async code"), folder)
     runpy.run_path("words.py", run_name="__main__")
     assert "3" in capsys.readouterr().out.splitlines()
     with testclient.TestClient(runpy.run_path("web.py")["app"]) as web:

@@ -88,12 +88,12 @@ async def test_other_errors_are_unchanged(status: int, code: str) -> None:
 async def test_the_guide_waits_out_rate_limits_and_charges(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OPENAI_BASE_URL", BASE_URL)
     monkeypatch.setenv("OPENAI_API_KEY", "dummy")
-    guide = Page("guides/frameworks/model-clients.md").module()
+    guide = Page("guides/costs.md").module()
     guide.llm = ChatApi(*(rate_limited(600) for _ in range(5)), "Short.").client
     async with LocalCluster() as cluster:
         await cluster.client.limits.set("tokens", budget=Budget(10_000))
         cluster.work(guide.agent)
-        assert await (await guide.summarize.submit("A long text")).result() == "Short."
+        assert await (await guide.summarize.submit("acme", "A long text")).result() == "Short."
         assert cluster.now.hour * 60 + cluster.now.minute >= 50
         assert (await cluster.client.limits.get("tokens")).spent == 120
     assert guide.PRICES["usd"](guide.Tokens(input=100, output=20)) == 600
@@ -129,6 +129,7 @@ async def test_the_guide_to_costs(monkeypatch: pytest.MonkeyPatch) -> None:
     guide.llm = ChatApi(httpx2.Response(200, json=reply)).client
     async with LocalCluster() as cluster:
         cluster.work(guide.agent)
+        await Shell(cluster.client.endpoints).run(page.block("coord limit set"))
         handle = await guide.summarize.submit("acme", "A long text")
         await handle.result()
         commands = page.block("coord cost").replace("t42", handle.task_id)

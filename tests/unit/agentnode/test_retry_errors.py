@@ -1,10 +1,8 @@
 """Exceptions that steer retries: overloads, and all of them inside exception groups."""
 
 import asyncio
-import re
 from contextlib import nullcontext
 from datetime import timedelta
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -24,6 +22,7 @@ from agentnode.base.outcome import Stopped, from_exception
 from agentnode.runners import process_protocol as wire
 from coord.client import Budget, ErrorClass, TaskFailedError
 from tests.support.agentnode import FakeClient, running_worker
+from tests.support.pages import Page
 from tests.support.waiting import eventually
 
 
@@ -117,11 +116,9 @@ async def test_the_policy_in_the_guide_survives_an_outage(cluster):
     async def post_to_provider(prompt):
         return SimpleNamespace(status=statuses.pop(0), headers={"retry-after": "1.5"}, text="ok")
 
-    page = (Path(__file__).parents[3] / "docs" / "guides" / "retries.md").read_text()
-    guide = {"post_to_provider": post_to_provider}
-    exec(re.search(r"```python\n(.*?)```", page, re.DOTALL)[1], guide)
-    cluster.work(guide["agent"])
-    assert await (await guide["summarize"].submit("text")).result() == "ok"
+    guide = Page("guides/agents.md").module(post_to_provider=post_to_provider)
+    cluster.work(guide.agent)
+    assert await (await guide.summarize.submit("text")).result() == "ok"
     assert not statuses
 
 

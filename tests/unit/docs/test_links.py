@@ -19,7 +19,15 @@ from scripts.lib import llms_txt
 
 ROOT = Path(__file__).resolve().parents[3]
 DOCS = ROOT / "docs"
-NOT_SOURCES = {"__pycache__", "build", "dist", "node_modules", "out", "site"}
+NOT_SOURCES = {
+    "__pycache__",
+    "build",
+    "coord_store.egg-info",
+    "dist",
+    "node_modules",
+    "out",
+    "site",
+}
 FENCE = re.compile(r"^ *(`{3,}).*?^ *\1 *$", re.M | re.S)
 CODE = re.compile(r"`[^`\n]*`|^ {4,}[^\n\[]*$", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)[^)]*\)|^\[[^\]\n]+\]: +(\S+)", re.M)

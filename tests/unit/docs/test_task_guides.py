@@ -33,7 +33,9 @@ async def test_the_test_of_the_tutorial(open_page, cluster, capsys):
 async def test_tasks(open_page):
     page, project = await open_page("guides/agents.md")
     assert await project.run(page.block("python tasks.py")) == "3\n[1, 2]\n"
-    assert await project.run(page.block("--type print_report")) == "6\n"
+    *types, result = (await project.run(page.block("--type print_report"))).splitlines()
+    assert any("print_report" in line for line in types)
+    assert result == "6"
     tasks = project.load("tasks.py")
     assert tasks.print_report(tasks.Report("May", 3)) == 3
     assert [await tasks.ask_urgently("r1") for _ in range(2)] == ["WHY?", "WHY?"]
@@ -88,7 +90,7 @@ async def test_caching(open_page, cluster, capsys):
 
 
 async def test_side_effects():
-    guide = Page("guides/side-effects.md").module()
+    guide = Page("guides/steps.md").module()
     unknown_outcomes = []
 
     async def scenario(cluster):
@@ -114,7 +116,7 @@ async def test_any_language(open_page):
 
 async def test_the_commands_for_retries(cluster):
     """tests/unit/agentnode/test_retry_errors.py runs the page's retry policy."""
-    page, shell = Page("guides/retries.md"), Shell(cluster.client.endpoints)
+    page, shell = Page("guides/agents.md"), Shell(cluster.client.endpoints)
     guide = page.module()  # without a provider, so that every attempt fails
     workers = cluster.work(guide.agent)
     handle = await guide.summarize.options(max_attempts=1).submit("text")
@@ -122,7 +124,8 @@ async def test_the_commands_for_retries(cluster):
         await handle.result()
     await workers.stop()
     shell.variables["task"] = handle.task_id
-    assert "post_to_provider" in await shell.run("".join(page.blocks("bash")))
+    assert "post_to_provider" in await shell.run(page.block("coord task redrive"))
+    await shell.run("".join(Page("reference/task-options.md").blocks("bash")))
     assert await handle.status() is TaskState.READY
 
 

@@ -1,4 +1,4 @@
-"""The example of docs/guides/values.md does what its comments say."""
+"""The example of docs/reference/serialization.md does what its comments say."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from tests.support.pages import Page
 
 
 def test_the_example(capsys):
-    Page("guides/values.md").module()
+    Page("reference/serialization.md").module()
     payload, error = capsys.readouterr().out.splitlines()
     assert '"password":"sesame"' in payload
     assert '"dryRun":true' in payload

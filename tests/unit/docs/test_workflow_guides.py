@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Node, Result, WorkflowHandle, wait_for
+from agentnode import Agent, Context, Node, Result, WorkflowHandle, wait_for
 from agentnode.sdk.workflow import WorkflowOptions
 from coord.client import WorkflowFailedError
 from coord.testing import LocalCluster
@@ -26,7 +26,6 @@ WITH_TESTS = [
     WORKFLOWS,
     MAPS,
     DEPLOYING,
-    Page("guides/changed-code.md"),
     Page("guides/workflow-failures.md"),
     Page("guides/workflow-cleanup.md"),
     Page("guides/keys.md"),
@@ -117,25 +116,49 @@ async def test_zipped_lists_in_python_and_in_a_file(cluster: LocalCluster) -> No
 
 async def test_an_alias_handles_the_old_name(cluster: LocalCluster) -> None:
     guide = DEPLOYING.module()
-    task = await guide.greet.submit("Ada")
+    task = await Agent().task(name="greet")(guide.welcome.function).submit("Ada")
     cluster.work(guide.agent)
     assert await task.result() == "Welcome, Ada"
 
 
+def release(version: str):
+    agent = Agent(version=version)
+
+    @agent.task()
+    async def review(ctx: Context) -> str:
+        await ctx.wait("approved")
+        return version
+
+    return agent, review
+
+
+async def test_a_run_stays_on_its_version(cluster):
+    (one, review), (two, _) = release("1"), release("2")
+    cluster.work(one)
+    cluster.work(two)
+    before = await review.submit()
+    await cluster.settle()
+    await cluster.client.deployments.set("2")
+    after = await review.submit()
+    for task in before, after:
+        await task.signal("approved")
+    assert (await before.result(), await after.result()) == ("1", "2")
+
+
 async def test_roll_out_roll_back_and_upgrade(cluster: LocalCluster, reader: Reader) -> None:
-    guide, agent = DEPLOYING.module(), Agent(version="2")
+    agent = Agent(version="2")
 
     @agent.workflow()
     def order() -> Node[Any]:
         return wait_for("paid")
 
     for version in ("1", "2"):
-        cluster.work(guide.release(version)[0])
+        cluster.work(release(version)[0])
     await cluster.settle()
     run = await order.start(id="order-7", attributes={"region": "eu"})
     await reader.follow(DEPLOYING)
     assert (await states(run)).keys() == {"wait_for_paid", "delay"}
-    review = await guide.release("2")[1].submit()
+    review = await release("2")[1].submit()
     await review.signal("approved")
     assert await review.result() == "1"
 

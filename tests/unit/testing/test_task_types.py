@@ -56,7 +56,7 @@ def warnings(logs):
 
 
 async def test_the_guide_and_suggestions(cluster, capsys):
-    page, shell = Page("guides/task-types.md"), Shell(cluster.client.endpoints)
+    page, shell = Page("reference/task-types.md"), Shell(cluster.client.endpoints)
     cluster.work(page.module().agent)
     await cluster.settle()
     printed = await shell.run(page.block("coord task types"))
