@@ -2,7 +2,7 @@
 
     .venv/bin/python -m bench.profiling.chat_streams [--streams 500] [--seconds 20]
 
-The streams open over ten seconds, and each has ten chunks a second. Delays and CPU time are those
+The streams open over ten seconds, and each has ten chunks a second. Delays are those
 of the period in which all are open. Exits with 1 if a chunk is lost or doubled, or at 300 MB.
 """
 
@@ -17,6 +17,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from pathlib import Path
 
 import psutil
@@ -47,6 +48,15 @@ async def read(port: int, path: str, name: str, chunks: int) -> list[tuple[float
     return found
 
 
+def cpu_seconds(web: psutil.Process) -> dict[str, float]:
+    """Return the CPU time that each kind of process has used so far."""
+    used: dict[str, float] = defaultdict(float)
+    for one in psutil.Process().children(recursive=True):
+        kind = "web" if one == web else "worker" if APP in one.cmdline() else "nodes"
+        used[kind] += sum(one.cpu_times()[:2])
+    return used
+
+
 async def measure(web: psutil.Process, port: int, path: str, streams: int, seconds: int) -> bool:
     async with asyncio.timeout(120):
         await read(port, path, "warm-up", 1)
@@ -60,11 +70,10 @@ async def measure(web: psutil.Process, port: int, path: str, streams: int, secon
         return found
 
     reading = asyncio.gather(*map(stream, range(streams)))
-    peak_mb, cpu = 0.0, []
+    peak_mb, before = 0.0, cpu_seconds(web)
     while not (await asyncio.wait([reading], timeout=0.25))[0]:
-        peak_mb, percent = max(peak_mb, web.memory_info().rss / 1e6), web.cpu_percent()
-        if 0 <= time.monotonic() - began - RAMP_S <= seconds:
-            cpu.append(percent)
+        peak_mb = max(peak_mb, web.memory_info().rss / 1e6)
+    cpu = ", ".join(f"{kind} {s - before[kind]:.1f} s" for kind, s in cpu_seconds(web).items())
     answers = reading.result()
     exact = sum(
         [round(10 * (due - one[0][0])) for due, _ in one] == list(range(chunks)) for one in answers
@@ -79,7 +88,7 @@ async def measure(web: psutil.Process, port: int, path: str, streams: int, secon
     print(
         f"{path:<13} exact {exact}/{streams}  delay p50 {cuts[49]:.1f} ms, p99 {cuts[98]:.1f} ms "
         f" first chunk p50 {1_000 * statistics.median(first_s):.0f} ms "
-        f" web process {peak_mb:.0f} MB, {statistics.mean(cpu):.0f}% CPU",
+        f" web process {peak_mb:.0f} MB  CPU time: {cpu}",
         flush=True,
     )
     return exact == streams and peak_mb < MAX_MB

@@ -165,6 +165,15 @@ async def test_erasing_a_label_removes_the_conversation(cluster, age_days):
     assert (await site.say("a")).shown == ["Hello there. "]
 
 
+async def test_a_fork_leaves_the_conversation_alone(cluster, site):
+    task_id = [await site.say("history", name) for name in "abc"][1].events[0]["messageId"]
+    before = await site.messages()
+    for after in range(len(await cluster.client.journal.read(task_id)) + 1):
+        fork = await cluster.client.tasks.fork(task_id, after=after)
+        assert await shop.handle(fork.task_id).result() == "history|history|history"
+    assert await site.messages() == before
+
+
 async def test_the_server_adds_turns_in_order(cluster, site):
     await cluster.advance(seconds=1)
     payload = json.dumps({"conversation": "ada", "text": "fail"}).encode()

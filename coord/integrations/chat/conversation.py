@@ -61,15 +61,14 @@ class Conversation:
     @property
     def turns(self) -> list[Exchange]:
         """The turns in the order in which they run."""
-        return sorted(self._turns.values(), key=lambda one: (len(one.task_id), one.task_id))
+        return sorted(self._turns.values(), key=_position)
 
     @property
     def running(self) -> list[Exchange]:
         return [one for one in self.turns if one.status == "running"]
 
     def before(self, turn: Exchange) -> list[Exchange]:
-        turns = self.turns
-        return turns[: [one.task_id for one in turns].index(turn.task_id)]
+        return [one for one in self.turns if _position(one) < _position(turn)]
 
     def find(self, message_id: str) -> Exchange | None:
         return next((one for one in self.turns if one.message_id == message_id), None)
@@ -199,6 +198,10 @@ class Conversation:
             self._offset = page.next_offset
             if not page.more:
                 return
+
+
+def _position(turn: Exchange) -> tuple[int, str]:
+    return len(turn.task_id), turn.task_id
 
 
 async def _beat(changed: asyncio.Event) -> None:

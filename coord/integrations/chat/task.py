@@ -106,6 +106,9 @@ class Chat:
         return conversation
 
     async def answer(self, ctx: Context, name: str, text: str, message_id: str, user: str) -> str:
+        # A fork is an operator's experiment, so it stays out of the transcript.
+        source = ctx.labels.get("forked_from", "").partition(":")[0]
+
         def own() -> Exchange:
             return Exchange(ctx.task_id, message_id or f"{ctx.task_id}-user", text)
 
@@ -116,7 +119,12 @@ class Chat:
                     " or by name once a worker has declared the task"
                 )
             try:
-                earlier = await _join(await self.open(ctx.client, name), own())
+                conversation = await self.open(ctx.client, name)
+                if source:
+                    original = conversation.find(message_id) or own()._replace(task_id=source)
+                    earlier = conversation.before(original)
+                else:
+                    earlier = await _join(conversation, own())
             except ChatError as error:
                 raise PermanentError(str(error)) from None
             return [one.record() for one in earlier[max(0, len(earlier) - self.history) :]]
@@ -124,7 +132,7 @@ class Chat:
         async def read_answer() -> dict[str, Any]:
             await commit_output(ctx._run)
             conversation = self._view(ctx.client, name)
-            if self.expire_after_ms:  # it may have expired during a wait
+            if self.expire_after_ms and not source:  # it may have expired during a wait
                 await conversation.create()
             parts = (await conversation.current(own())).parts
             if returned and not _letters(text_of(parts)).endswith(_letters(returned)):
@@ -145,9 +153,9 @@ class Chat:
                 " with ctx.emit"
             )
         record = await ctx.step(read_answer, key="chat answer")
-        await ctx.publish(
-            self.prefix + name, record, headers=ctx.labels, call_key="chat transcript"
-        )
+        if not source:
+            topic = self.prefix + name
+            await ctx.publish(topic, record, headers=ctx.labels, call_key="chat transcript")
         return text_of(Exchange.from_record(record).parts)
 
 
