@@ -36,7 +36,7 @@ class ChatApi:
         text = self._script.pop(0)
         if isinstance(text, httpx2.Response):
             return text
-        header = {"id": "c1", "created": 1, "model": "test", "object": "chat.completion"}
+        header = {"id": "c1", "created": 1, "model": body["model"], "object": "chat.completion"}
         if not body.get("stream"):
             message = {"role": "assistant", "content": text}
             choice = {"index": 0, "message": message, "finish_reason": "stop"}

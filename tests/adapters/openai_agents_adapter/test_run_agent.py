@@ -353,7 +353,7 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
     cluster: LocalCluster, stream: bool
 ) -> None:
     api = ChatApi(rate_limited(600), rate_limited(600), "Hel|lo")
-    agent = agents.Agent(name="a", model=OpenAIChatCompletionsModel("test", api.client))
+    agent = agents.Agent(name="a", model=OpenAIChatCompletionsModel("gpt-4o", api.client))
     await cluster.client.limits.set("tokens", budget=Budget(10_000))
     handle = await submit(cluster, replayed(agent, budget="tokens", stream=stream), max_attempts=1)
     await cluster.advance(minutes=19)
@@ -361,7 +361,7 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
     assert await handle.result() == ("Hello" if stream else "Hel|lo")
     assert (await cluster.client.limits.get("tokens")).spent == 120
     (call,) = await cluster.client.history.model_calls(handle.task_id)
-    assert (call.model, call.input_tokens, call.output_tokens, call.usd) == ("test", 100, 20, None)
+    assert (call.model, call.input_tokens, call.usd) == ("gpt-4o", 100, 0.00045)
     assert call.step in [entry.key for entry in await cluster.client.journal.read(handle.task_id)]
 
 

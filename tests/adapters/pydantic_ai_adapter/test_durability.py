@@ -81,8 +81,8 @@ def calling(tool: str, **arguments: Any) -> FunctionModel:
     return FunctionModel(respond, stream_function=stream)
 
 
-def model_of(api: ChatApi) -> OpenAIChatModel:
-    return OpenAIChatModel("test", provider=OpenAIProvider(openai_client=api.client))
+def model_of(api: ChatApi, name: str = "test") -> OpenAIChatModel:
+    return OpenAIChatModel(name, provider=OpenAIProvider(openai_client=api.client))
 
 
 class Desk:
@@ -221,7 +221,7 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
 ) -> None:
     api = ChatApi(rate_limited(600), rate_limited(600), "Hel|lo")
     durability = CoordDurability(budget="tokens", stream=stream)
-    agent = pydantic_ai.Agent(model_of(api), name="a", capabilities=[durability])
+    agent = pydantic_ai.Agent(model_of(api, "gpt-4o"), name="a", capabilities=[durability])
 
     async def handler(ctx: Context) -> str:
         output = await output_of(agent)(ctx)
@@ -237,7 +237,7 @@ async def test_a_rate_limit_frees_the_worker_and_usage_is_charged_once(
     assert await handle.result() == ("Hello" if stream else "Hel|lo")
     assert (await cluster.client.limits.get("tokens")).spent == 120
     (call,) = await cluster.client.history.model_calls(handle.task_id)
-    assert (call.model, call.input_tokens, call.output_tokens, call.usd) == ("test", 100, 20, None)
+    assert (call.model, call.input_tokens, call.usd) == ("gpt-4o", 100, 0.00045)
     assert call.step in [entry.key for entry in await cluster.client.journal.read(handle.task_id)]
 
 
