@@ -27,9 +27,9 @@ async def test_a_run_is_started_followed_and_read() -> None:
         await page.get_by_label("Order").fill("1042")
         await page.get_by_role("button", name="Start run").dblclick()
         await tab.sees("needs approval")
+        await page.locator(".from-assistant").get_by_text(LETTER).wait_for()
         (task,) = [one for one in await client.tasks.list() if one.type == "resolve_ticket"]
         assert await page.locator(".from-user p").inner_text() == HOSTILE
-        assert await page.locator(".from-assistant p").last.inner_text() == LETTER
 
         await page.locator(".tree").get_by_role("link", name="track_parcel").click()
         await tab.sees("Parcel 1042 was dropped.")
@@ -41,6 +41,9 @@ async def test_a_run_is_started_followed_and_read() -> None:
             await client.mailboxes.send("customer/maya", text)
         await tab.open(mailbox := f"{url}/mailbox?name=customer/maya")
         await tab.sees("the message is empty")
+        await page.locator(".turn a").filter(has_text=HOSTILE[:10]).click()
+        await tab.sees("--turns-back 1")
+        assert await page.locator(".from-user p").inner_text() == HOSTILE
         for look in ({}, {"dark": True, "phone": True}):
             tab = await browser.tab(**look)
             for one in (form, f"{url}/task?id={task.task_id}", mailbox):

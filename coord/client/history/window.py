@@ -22,3 +22,18 @@ async def read_window(
     request = pb.GetRunRequest(task_id=task_id, offset=offset, omit_values=omit_values)
     page = await history._core.read(GET_RUN, request, timeout_ms)
     return details_from([page]), bool(page.next_offset)
+
+
+async def read_turn(
+    history: History, task_id: str, back: int, token: int, *, preview_ms: int | None = None
+) -> RunDetails | None:
+    """Return the turn that is `back` restarts old, or None if the lease `token` did not end it.
+    With the timeout `preview_ms`, return only its first window. Raises NotFoundError."""
+    request = pb.GetRunRequest(task_id=task_id, turns_back=back)
+    if preview_ms is None:
+        pages = await history._pages(request, None, None)
+    else:
+        pages = [await history._core.read(GET_RUN, request, preview_ms)]
+    first = pages[0]
+    is_wanted = first.run.state == "restarted" and first.attempts[0].fencing_token == token
+    return details_from(pages) if is_wanted and all(one.run == first.run for one in pages) else None

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from coord.client import MailboxAgent, MailboxInfo, NotFoundError, Run, RunAttempt
+from coord.client import JournalEntry, MailboxAgent, MailboxInfo, NotFoundError, Run, RunAttempt
 from coord.client.history.costs import ModelCall, price_text
+from coord.client.history.window import read_turn
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL, SUBSCRIPTION, TOPIC_PREFIX
 from coord.web.dashboard import explain
 from coord.web.dashboard.pages.topics import dead_letter_previews, message_previews
@@ -17,9 +18,17 @@ from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.story.content import Content, outcome_content
-from coord.web.dashboard.story.records import TaskRecord, read_entry, read_task
+from coord.web.dashboard.story.conversation import as_text, parsed
+from coord.web.dashboard.story.records import (
+    TaskRecord,
+    charges_of,
+    read_entries,
+    read_entry,
+    read_task,
+)
 from coord.web.dashboard.story.spending import MAX_CALLS, facts_of, summary_of
-from coord.web.dashboard.story.steps import note_of
+from coord.web.dashboard.story.steps import note_of, steps_of
+from coord.web.dashboard.story.turns import restarts_of
 from coord.web.dashboard.visit import Visit
 
 section = Section()
@@ -28,7 +37,8 @@ _SHOWN_TURNS: Final = 20
 _SHOWN_MESSAGES: Final = 10
 _EARLIER_INSTANCES: Final = 10
 _CHILDREN: Final = 100  # of an instance
-_CALLS: Final = 1_000  # likewise
+_FIRST_ENTRIES: Final = 10  # of a turn, among which its message is sought
+_CALLS: Final = 1_000  # of an instance
 
 
 @dataclass(slots=True)
@@ -40,6 +50,8 @@ class _Turn:
     ended_ms: int
     leases: list[RunAttempt]
     error: str = ""
+    url: str = ""  # of its steps, if they are kept
+    message: str = ""
     calls: list[ModelCall] = field(default_factory=list)  # without those of its children
     children: list[Run] = field(default_factory=list)
 
@@ -49,7 +61,7 @@ class _Turn:
 
     @property
     def charges(self) -> Counter[str]:
-        return sum((Counter(one.charges) for one in self.leases), Counter[str]())
+        return charges_of(self.leases)
 
 
 @section.page("mailbox", title="Mailbox", nav="topics")
@@ -67,6 +79,8 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
     turns = [turn for one in instances for turn in [*_turns(one)][::-1]][:_SHOWN_TURNS]
     await asyncio.gather(*(_add_children(visit, one.id, turns) for one in instances))
     await asyncio.gather(*(_add_calls(visit, one.id, turns) for one in instances))
+    by_id = {one.id: one for one in instances}
+    await asyncio.gather(*(_add_message(visit, by_id[turn.task_id], turn) for turn in turns))
     labels = {MAILBOX_LABEL: name}
     report = await if_available(
         client.history.cost(labels=labels, max_calls=MAX_CALLS, timeout_ms=BRIEFLY_MS)
@@ -134,6 +148,24 @@ def _turns(task: TaskRecord) -> Iterator[_Turn]:
             leases = []
     if task.finished_ms and task.state != "completed":
         yield _Turn(task.id, task.state, task.finished_ms, leases, task.error)
+
+
+async def _add_message(visit: Visit, task: TaskRecord, turn: _Turn) -> None:
+    client, restarts = visit.client, restarts_of(task)
+    token = turn.leases[-1].fencing_token if turn.leases else 0
+    entries: Sequence[JournalEntry] | None
+    if token in restarts:
+        back = restarts.index(token) + 1
+        reading = read_turn(client.history, task.id, back, token, preview_ms=BRIEFLY_MS)
+        entries = found.steps if (found := await if_available(reading)) else None
+    else:
+        entries = await if_available(read_entries(client, task, 0, _FIRST_ENTRIES, outcomes=True))
+    if entries:
+        turn.url = visit.url("task", id=task.id, turn=token if token in restarts else None)
+        for step in steps_of(0, entries, ()):
+            if step.kind == "message" and (data := step.entry.outcome):
+                turn.message = as_text(parsed(data) or data.decode(errors="replace"))
+                return
 
 
 async def _add_calls(visit: Visit, task_id: str, turns: list[_Turn]) -> None:

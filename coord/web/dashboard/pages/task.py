@@ -25,6 +25,7 @@ from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.story.chosen import read_input
 from coord.web.dashboard.story.records import TaskRecord, read_entry, read_task
+from coord.web.dashboard.story.turns import read_earlier_turn
 from coord.web.dashboard.story.view import task_story
 from coord.web.dashboard.visit import BadInput, Done, Visit
 from coord.web.events import Event, EventStream, Reader
@@ -37,7 +38,7 @@ _FINISHED_REFRESH_MS: Final = 10_000
 
 @section.page("task", title="Task", nav="runs", refresh_ms=2_000)
 async def task_page(visit: Visit) -> dict[str, object]:
-    task = await read_task(visit.client, visit.required("id").strip())
+    task = await _named_task(visit)
     live, story = task.live, await task_story(visit, task)
     end_ms = task.finished_ms or max(visit.now_ms, live.since_unix_ms if live else 0)
     spans = timeline.attempt_spans(task.submitted_ms, end_ms, task.attempts)
@@ -58,6 +59,13 @@ async def task_page(visit: Visit) -> dict[str, object]:
     }
 
 
+async def _named_task(visit: Visit, *, values: bool = True, omit_large: bool = True) -> TaskRecord:
+    task_id = visit.required("id").strip()
+    if token := visit.number("turn", 0, high=2**63):
+        return await read_earlier_turn(visit.client, task_id, token)
+    return await read_task(visit.client, task_id, values=values, omit_large=omit_large)
+
+
 def _finished_refresh_ms(task: TaskRecord) -> int:
     may_be_retried = task.live is not None and task.live.state is not TaskState.COMPLETED
     return _FINISHED_REFRESH_MS if may_be_retried else 0
@@ -66,7 +74,7 @@ def _finished_refresh_ms(task: TaskRecord) -> int:
 @section.page("task/value")
 async def value(visit: Visit) -> Response:
     """Download the input or the result."""
-    task = await read_task(visit.client, visit.required("id").strip(), omit_large=False)
+    task = await _named_task(visit, omit_large=False)
     is_input = visit.text("part") == "input"
     content = task.input if is_input else task.result
     if content is None:
@@ -77,10 +85,10 @@ async def value(visit: Visit) -> Response:
 @section.page("task/step")
 async def step_value(visit: Visit) -> Response:
     """Download the input or the outcome of a step."""
-    task = await read_task(visit.client, visit.required("id").strip(), values=False)
+    task = await _named_task(visit, values=False)
     number = visit.number("step", 1, low=1, high=2**31) or 1
     if visit.text("part") == "input":
-        if isinstance(given := await read_input(visit.client, task.id, number), str):
+        if isinstance(given := await read_input(visit.client, task, number), str):
             raise NotFoundError(given, "NOT_FOUND")
         return download(f"{task.id}-{number}-input", given)
     if task.first_entries is None:  # the cluster also has outcomes that are too large for a page
@@ -127,6 +135,8 @@ async def _output(
 
 
 def _text_of(chunk: object) -> str:
+    if isinstance(chunk, dict) and "$chat" in chunk:  # for the chat endpoint; the tree shows these
+        return ""
     if isinstance(chunk, bytes):
         chunk = chunk.decode(errors="backslashreplace")
     if isinstance(chunk, str):

@@ -9,6 +9,7 @@ from typing import Final
 
 from coord.client import Client
 from coord.client.runs.input_reading import read_inputs
+from coord.client.runs.inputs import StepInputs
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import if_available
 from coord.web.dashboard.story.content import Content, arguments_content, outcome_content
@@ -43,10 +44,10 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
     chosen = Chosen(task, step, calls=[facts_of(call) for call in step.calls[:_SHOWN_CALLS]])
     if len(step.calls) > _SHOWN_CALLS:
         chosen.calls.append([f"and {len(step.calls) - _SHOWN_CALLS:,} more"])
-    download = partial(visit.url, "task/step", id=task.id, step=entry.number)
+    download = partial(visit.url, "task/step", id=task.id, turn=task.turn, step=entry.number)
     is_model = step.kind == "model"
     if entry.input_bytes:
-        given = await if_available(read_input(visit.client, task.id, entry.number))
+        given = await if_available(read_input(visit.client, task, entry.number))
         shown: Content | str = given if isinstance(given, str) else "The input could not be read."
         if isinstance(given, bytes):
             shown = arguments_content(given, is_prompt=is_model)
@@ -63,9 +64,11 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
     return chosen
 
 
-async def read_input(client: Client, task_id: str, number: int) -> bytes | str:
+async def read_input(client: Client, task: TaskRecord, number: int) -> bytes | str:
     """Return the arguments of a step as JSON, or why they are missing."""
-    inputs = await read_inputs(client, task_id)
+    inputs = (
+        StepInputs(task.first_entries or ()) if task.turn else await read_inputs(client, task.id)
+    )
 
     def decode() -> bytes | str:
         if (found := inputs.of(number)) is None:

@@ -46,6 +46,8 @@ class TaskRecord:
     first_entries: Sequence[JournalEntry] | None = None  # only if the history has the journal
     has_more_entries: bool = False
     has_values: bool = True
+    turn: int | None = None  # set if this is only an earlier turn: see turns.py
+    turns_back: int = 0
 
     @property
     def has_all_attempts(self) -> bool:
@@ -65,17 +67,22 @@ async def read_task(
     except NotFoundError:
         if (found := await if_recorded(recorded())) is None:
             raise
-        return _from_history(*found, values)
+        return from_history(*found, values)
     task = _from_state(live)
     if live.state is TaskState.COMPLETED:  # completion has dropped the input and the journal
         if found := await if_available(recorded(timeout_ms=BRIEFLY_MS)):
-            return replace(_from_history(*found, values), live=live, result=live.result)
+            return replace(from_history(*found, values), live=live, result=live.result)
         return task
     task.attempts = (
         await if_available(client.history.attempts(task_id, timeout_ms=BRIEFLY_MS)) or ()
     )
-    task.charges = sum((Counter(one.charges) for one in task.attempts), Counter[str]())
+    task.charges = charges_of(task.attempts)
     return task
+
+
+def charges_of(leases: Sequence[RunAttempt]) -> Counter[str]:
+    """Return the sums of what was charged to each limit."""
+    return sum((Counter(one.charges) for one in leases), Counter[str]())
 
 
 async def read_entries(
@@ -119,7 +126,8 @@ def _from_state(task: Task) -> TaskRecord:
     )
 
 
-def _from_history(details: RunDetails, more: bool, has_values: bool) -> TaskRecord:
+def from_history(details: RunDetails, more: bool, has_values: bool) -> TaskRecord:
+    """Convert a recorded run. With `more`, it has only its first entries."""
     run = details.run
     return TaskRecord(
         run.id,

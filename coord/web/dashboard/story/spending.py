@@ -37,7 +37,8 @@ async def add_calls(client: Client, root: Branch) -> CostReport | None:
     for run in root.walk():
         if run.task is None:
             continue
-        run.calls = [one for one in by_task[run.id] if one.fencing_token > run.restart_token]
+        tokens = range(run.restart_token + 1, (run.turn or 2**63) + 1)
+        run.calls = [one for one in by_task[run.id] if one.fencing_token in tokens]
         for step in run.steps:
             key = run.id, step.entry.fencing_token, step.entry.key.removesuffix(" (failed)")
             if not step.is_internal and key in by_step:

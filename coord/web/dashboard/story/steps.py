@@ -84,6 +84,8 @@ def steps_of(
         if step.kind != "signal" and note_of(step.entry) in ("", *_NOTES):
             lease_ms = 0 if tone == "wait" else began_ms.get(step.entry.fencing_token, 0)
             took_ms = step.entry.duration_ms or max(0, end_ms - max(at_ms, lease_ms))
+            if end_ms - took_ms == at_ms - 1:  # a duration is rounded up, so they did not overlap
+                took_ms = max(0, took_ms - 1)
             step.span = Span(end_ms - took_ms, end_ms, tone)
             at_ms = max(at_ms, end_ms)
     _join_approvals(steps)

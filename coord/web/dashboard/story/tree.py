@@ -51,16 +51,26 @@ class Branch:
     lacks_children: bool = False
     has_other_children: bool = False  # on its other pages
 
+    @property
+    def turn(self) -> int | None:
+        return self.task.turn if self.task else None
+
+    @property
+    def is_paged(self) -> bool:
+        return bool(self.steps) and (self.next_after > 0 or self.steps[0].entry.number > 1)
+
     def walk(self) -> list[Branch]:
         """Return this run and its descendants."""
         return [self, *(one for child in self.children for one in child.walk())]
 
 
 def _belongs_elsewhere(child: Branch, parent: Branch) -> bool:
-    """Return whether a finished child is part of an earlier turn, or of another page of steps."""
+    """Return whether a finished child is part of another turn, or of another page of steps."""
     steps = parent.steps
     if not child.finished_ms or not steps or any(one.child_id == child.id for one in steps):
         return False
+    if parent.turn and child.from_ms >= parent.finished_ms:
+        return True
     if parent.next_after and child.from_ms >= steps[-1].entry.written_unix_ms:
         return True
     if steps[0].entry.number > 1:
@@ -92,7 +102,7 @@ class TreeReader:
             for (parent, ref), child in zip(wanted, found, strict=True):
                 if child and _belongs_elsewhere(child, parent):
                     parent.refs.remove(ref)
-                    parent.has_other_children |= child.from_ms > parent.from_ms
+                    parent.has_other_children |= parent.is_paged
                 elif child:
                     parent.children.append(child)
                     level.append(child)
@@ -164,6 +174,7 @@ class TreeReader:
             parent_task_id=parent_task_id,
             workflow_id=workflow_id,
             since_unix_ms=parent.from_ms,  # an earlier workflow may have had the same ID
+            until_unix_ms=parent.finished_ms + 1 if parent.turn else 0,
             limit=MAX_RUNS + 1,
             timeout_ms=BRIEFLY_MS,
         )

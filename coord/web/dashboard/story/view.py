@@ -57,7 +57,7 @@ async def task_story(visit: Visit, task: TaskRecord) -> Story:
     """Return the story of a task and its descendants."""
     after = visit.number("after", 0, high=2**31) or 0
     root = await TreeReader(visit, unfolded=bool(visit.text("internal"))).of_task(task, after)
-    return await _story(visit, root, after, partial(visit.url, "task", id=task.id))
+    return await _story(visit, root, after, partial(visit.url, "task", id=task.id, turn=task.turn))
 
 
 async def workflow_story(visit: Visit, run_id: str) -> Story:
@@ -73,10 +73,9 @@ async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str
     chosen = await _choose(visit, root)
     rows = [*_Layout(visit, url, chosen, unfolded, report).rows(root, 0)]
     # The axis of a long run covers only this page, whose bars would otherwise be too short to see.
-    is_paged = (after or root.next_after) and root.steps
     spans = [span for row in rows for span in row.spans]
-    covered = [step.span for step in root.steps] if is_paged else spans
-    from_ms = min(span.from_ms for span in covered) if is_paged else root.from_ms
+    covered = [step.span for step in root.steps] if root.is_paged else spans
+    from_ms = min(span.from_ms for span in covered) if root.is_paged else root.from_ms
     began_ms = root.task.submitted_ms if root.task else root.from_ms
     return Story(
         root,
@@ -120,11 +119,12 @@ class _Layout:
         kind = "task" if run.task else "workflow"
         page = self.visit.url(kind, id=run.id, tab=None if run.task else "steps")
         note = "" if run.state == "completed" else formats.state_name(run.state)
-        if run.restart_token:
+        if run.restart_token and not run.turn:
             note = f"{note} · latest turn".removeprefix(" · ")
         tone = "bad" if run.state == "parked" else formats.tone(run.state)
         key, cost = f"{kind} {run.id}", spending.price_of_run(run, self.report)
-        if not depth and not run.restart_token and self.report and self.report.total.calls:
+        is_whole = not (depth or run.restart_token or run.turn)
+        if is_whole and self.report and self.report.total.calls:
             cost = "≥ " * self.report.truncated + price_text(self.report.total)
         yield Row(key, depth, kind, run.name, page if depth else "", note, tone, run.spans, cost)
         for _, rows in sorted(self._inside(run, depth + 1), key=lambda group: group[0]):

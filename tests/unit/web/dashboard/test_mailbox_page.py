@@ -60,3 +60,37 @@ async def test_the_state_turns_and_dead_letters_of_an_agent() -> None:
         turn = await d.get(str(page.all(".subtitle a.mono")[0].attrs["href"]))
         assert turn.texts(".tree a") == ["receive cart/ann", "reserve", "price"]
         await d.get("mailbox", name="cart/an", status=404)
+
+
+async def test_an_earlier_turn_keeps_its_address_prompt_and_children() -> None:
+    recording = Agent(queue="chat", record_inputs=True)
+
+    @recording.mailbox("chat")
+    async def chat(ctx: Context, count: int = 1) -> None:
+        async def ask(prompt: str) -> str:
+            usage = {"input_tokens": 100 * count, "output_tokens": 0}
+            charge_usage(ctx, None, usage, model="cart-model")
+            return prompt.upper()
+
+        await ctx.call(reserve, await ctx.step(ask, await ctx.receive(returns=str)))
+        if count < 3:
+            ctx.restart(count + 1)
+
+    async with dashboard() as d:
+        d.cluster.work(agent)
+        d.cluster.work(recording)
+        links = {}
+        for text in ("one", "two", "three"):
+            await d.cluster.client.mailboxes.send("chat/ann", text)
+            await d.cluster.advance(5)
+            page = await d.get("mailbox", name="chat/ann")
+            assert page.texts(".turn div a")[::-1] == [*links, text]
+            links[text] = page.link(text)
+        for count, (text, link) in enumerate(links.items(), 1):
+            turn = await d.get((await d.get(link)).link("ask"))
+            assert turn.texts(".tree a") == ["receive chat/ann", "ask", "reserve"]
+            assert turn.texts(".message p") == [text, text.upper()]
+            assert turn.texts(".tree .cost")[0] == f"$0.01{count}0"
+            assert (await d.http.get(turn.link("Download"))).json() == {"prompt": text}
+            assert (f"--turns-back {3 - count}" in turn.text) is (count < 3)
+        await d.get(links["one"] + "000", status=404)
