@@ -40,6 +40,7 @@ nav:
           - guides/schedules.md
           - guides/caching.md
           - guides/deploying.md
+          - guides/inspecting-runs.md
           - guides/replay.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
