@@ -28,8 +28,10 @@ nav:
       - guides/steps.md
       - guides/waits.md
       - guides/choosing.md
+      - guides/chat.md
       - guides/costs.md
       - guides/testing.md
+      - guides/production.md
   - Guides:
       - Tasks:
           - guides/workers.md
@@ -82,7 +84,6 @@ nav:
           - guides/http.md
           - guides/typescript.md
           - guides/webhooks.md
-          - guides/chat.md
           - guides/web-app.md
           - guides/any-language.md
       - Examples:
@@ -132,6 +133,7 @@ nav:
           - reference/task-types.md
           - reference/embedded.md
           - reference/model-calls.md
+          - reference/chat.md
           - reference/testing.md
           - reference/worker.md
           - reference/serialization.md

@@ -10,7 +10,7 @@ from typing import Any
 
 import agentnode
 import coord.testing
-from coord.integrations import usage
+from coord.integrations import chat, usage
 from scripts.lib.declarations import definitions, docstring, fields, members, signatures
 from scripts.lib.docstrings import code, paragraphs
 
@@ -34,7 +34,7 @@ SECTIONS = {
     "Units": "seconds minutes hours days permille micro",
     "Custom workers": "Worker WorkerConfig Registry RegistryRunner ExecRunner",
 }
-MODULES = {"Testing": coord.testing, "Model calls": usage}
+MODULES = {"Testing": coord.testing, "Model calls": usage, "Chat": chat}
 ALIASES = {"AsyncTaskContext": "Context", "Budget": "WorkflowBudget"}
 # A blocking class has the full docstrings, which the page shows once, under its async counterpart.
 BLOCKING = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,6 +20,7 @@ from coord.localcluster import LocalCluster, free_base_port
 from examples.hello import tasks as hello
 from tests.support.page_project import save_files
 from tests.support.pages import Page, Shell
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 TOUR = Page("guides/tour.md")
@@ -138,3 +140,33 @@ def test_the_tutorial_works_when_pasted(port: int, tmp_path: Path) -> None:
     assert printed.count("asking: the history") == printed.count("published:") == 1
     assert '"Published"' in printed
     assert "1 passed" in printed
+
+
+def on_secured_nodes(script: str, port: int) -> str:
+    """Replace the production guide's local cluster with its servers, on loopback addresses."""
+    init, users = Page("guides/production.md", "Move to servers").blocks("bash")
+    for n in (1, 2, 3):
+        init = init.replace(f"10.0.0.{n}", f"127.0.0.1:{port + n - 1}")
+        init += f"coord serve --config cluster/n{n}/coord.toml &\n"
+    init += "until coord --credentials cluster/admin.credentials task list; do kill -0 $!; done\n"
+    script = "\n".join(line for line in script.splitlines() if "coord local" not in line)
+    script = script.replace("agentnode", "COORD_CREDENTIALS=worker.credentials agentnode")
+    return init + users + script.replace("python", "COORD_CREDENTIALS=web.credentials python")
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("curl"), reason="install curl")
+@pytest.mark.parametrize("secured", [False, True])
+def test_the_production_guide_works_when_pasted(port: int, tmp_path: Path, secured: bool) -> None:
+    page = Page("guides/production.md", "", "Run it on three nodes")
+    save_files(page, tmp_path)
+    script = commands(page, port).replace("--port 8000", f"--port {(web := free_port())}")
+    script = script.replace(":8000/", f":{web}/")
+    script = script.replace("say tea", f"{until_logged('Uvicorn running')}say tea")
+    script = on_secured_nodes(script, port) if secured else script
+    prelude = "trap 'kill -9 $(jobs -p) || true' EXIT\nexport no_proxy=127.0.0.1\nexec >>log 2>&1"
+    paste(f"{prelude}\n{script}", tmp_path)
+    printed = (tmp_path / "log").read_text()
+    assert "Your tea is on its way." in printed
+    assert printed.count("ordered:") == 1
+    assert printed.count("tool-approval-request") == 2

@@ -126,6 +126,12 @@ def test_llms_txt_links_to_the_markdown_of_every_page(tmp_path: Path, url: str |
     assert all((tmp_path / one).read_bytes() == (DOCS / one).read_bytes() for one in listed)
 
 
+def test_the_first_ten_pages_lead_to_each_other() -> None:
+    first = links(DOCS / "README.md")[:10]
+    assert re.findall(r"guides/\S+", (ROOT / "mkdocs.yml").read_text("utf-8"))[:10] == first
+    assert [f"guides/{links(DOCS / page)[-1]}" for page in first[:-1]] == first[1:]
+
+
 def test_every_dependency_has_a_reason() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     extras = [one for extra in project["optional-dependencies"].values() for one in extra]
