@@ -20,7 +20,12 @@ _LINE = 96
 @cache
 def _source(module: str) -> tuple[list[str], ast.Module]:
     text = inspect.getsource(sys.modules[module])
-    return text.splitlines(), ast.parse(text)
+    tree, names = ast.parse(text), vars(sys.modules[module])
+    for arguments in (one for one in ast.walk(tree) if isinstance(one, ast.arguments)):
+        for default in [*arguments.defaults, *arguments.kw_defaults]:
+            if isinstance(default, ast.Name) and type(names.get(default.id)) is int:
+                default.id = f"{names[default.id]:_}"  # a reader cannot look up the constant
+    return text.splitlines(), tree
 
 
 def definitions(target: Any) -> list[Any]:

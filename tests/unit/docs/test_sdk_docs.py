@@ -36,6 +36,7 @@ def test_every_public_name_appears(page):
         ("Retry", "max_attempts: int = 0"),
         ("Retry", "](../guides/"),
         ("Overloaded", "A subclass of `ServiceFault`."),
+        ("LocalCluster.work", "lease_ttl_ms: Duration = 15_000"),
         ("gather", "*handles"),
     ],
 )
