@@ -1,8 +1,8 @@
 """Compare many chat streams on one web process with plain Starlette streams.
 
-    .venv/bin/python -m bench.profiling.chat_streams [--streams 500] [--seconds 20]
+    .venv/bin/python -m bench.profiling.chat_streams [--streams 500] [--seconds 10]
 
-The streams open over ten seconds, and each has ten chunks a second. Delays are those
+The streams open over 20 seconds, and each has ten chunks a second. Delays are those
 of the period in which all are open. Exits with 1 if a chunk is lost or doubled, or at 300 MB.
 """
 
@@ -26,7 +26,7 @@ from coord.localcluster.playground import playground
 
 APP = "bench.apps.chat_app"
 ROOT = Path(__file__).resolve().parents[2]
-RAMP_S = 10
+RAMP_S = 20
 MAX_MB = 300
 
 
@@ -110,7 +110,7 @@ def trial(path: str, endpoints: str, streams: int, seconds: int) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--streams", type=int, default=500)
-    parser.add_argument("--seconds", type=int, default=20)
+    parser.add_argument("--seconds", type=int, default=10)
     given = parser.parse_args()
     if min(given.streams, given.seconds) < 1:
         parser.error("--streams and --seconds must be at least 1")

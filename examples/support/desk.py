@@ -123,7 +123,7 @@ async def use_tool(ctx: Context, case: Case, call: dict[str, str]) -> str:
         order = OrderNumber.model_validate_json(call["arguments"]).order
     except ValidationError:
         return 'The arguments must look like {"order": 123}.'
-    status = await look_up(ctx, order)
+    status = await look_up(ctx, order, in_chat=call["name"] == "look_up_order")
     if order not in case.orders:
         case.orders.append(order)
     if call["name"] != "request_refund":
@@ -134,11 +134,13 @@ async def use_tool(ctx: Context, case: Case, call: dict[str, str]) -> str:
     return "A manager will decide."
 
 
-async def look_up(ctx: Context, order: int) -> str:
+async def look_up(ctx: Context, order: int, *, in_chat: bool = False) -> str:
     async def order_status(order: int) -> str:
         return await shop.status_of(ctx.client, order)
 
-    return str(await call_tool(ctx, order_status, order=order))
+    if in_chat:
+        return str(await call_tool(ctx, order_status, order=order))
+    return await ctx.step(order_status, order=order)
 
 
 # Two customers can ask about one order. With this key, the second sees the first one's refund.

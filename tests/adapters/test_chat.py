@@ -19,9 +19,9 @@ from agentnode import (
     minutes,
 )
 from coord.integrations.chat import Turn, call_tool, chat_app, chat_task, conversation, following
-from coord.testing import LocalCluster, crash_everywhere
+from coord.testing import LocalCluster, crash_everywhere, replay
 from tests.support import chat_shop
-from tests.support.chat import Site
+from tests.support.chat import Site, only_ada
 from tests.support.chat_shop import ASKED, BOUGHT, shop, speak
 from tests.support.pages import Page, Shell
 
@@ -270,6 +270,28 @@ async def test_options(cluster):
     assert [(await site.say(one)).shown for one in "abc"] == [["ada 1"], ["ada 3"], ["ada 3"]]
     await cluster.advance(days=2)
     assert await site.messages() == []
+
+
+async def test_the_application_labels_a_turn(cluster, site):
+    app = chat_app(shop, authorize=only_ada, labels=lambda request, user: {"tenant": f"{user} inc"})
+    assert (await Site(app=app).say("tea")).shown == ASKED
+    assert [one.labels["tenant"] for one in await cluster.client.tasks.list()] == ["ada inc"] * 3
+    await Shell(cluster.client.endpoints).run("coord erase --label 'tenant=ada inc' --yes")
+    assert await cluster.client.topics.list() == []
+
+
+async def test_a_turn_replays_offline(cluster, site, tmp_path):
+    await site.say("tea")
+    task_id, path = (await site.decide(True)).events[0]["messageId"], tmp_path / "turn.json"
+    await Shell(cluster.client.endpoints).run(f"coord task export {task_id} --out {path}")
+    await replay(chat_shop.agent, path)
+
+    @chat_task(edited := Agent(), name="shop")
+    async def reply(ctx, turn):
+        await speak(ctx, "Wait.")
+
+    with pytest.raises(AssertionError, match="other arguments"):
+        await replay(edited, path)
 
 
 async def test_limits_are_visible(cluster, monkeypatch):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from hashlib import sha256
 from typing import Any, Final
@@ -27,6 +27,7 @@ from coord.integrations.chat.protocols.vercel import Vercel
 from coord.integrations.chat.task import Chat
 
 Authorize = Callable[[Request, str], Awaitable[str | bool | None] | str | bool | None]
+Labels = Callable[[Request, str], Awaitable[Mapping[str, str]] | Mapping[str, str]]
 
 MAX_BODY_BYTES: Final = 16 * 1024 * 1024  # clients post the whole conversation
 _PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
@@ -37,12 +38,17 @@ _EDITED: Final = "A stored message cannot be edited or answered again. Send a ne
 _logger = logging.getLogger("coord.integrations.chat")
 
 
-def chat_app(task: TaskFunction[..., str], *, authorize: Authorize) -> Starlette:
+def chat_app(
+    task: TaskFunction[..., str], *, authorize: Authorize, labels: Labels | None = None
+) -> Starlette:
     """Return an ASGI application that serves a `chat_task`: at `/vercel` for the Vercel AI SDK, and
     at `/ag-ui` for AG-UI clients.
 
     `authorize(request, conversation)` is called for every request, and may be async. To allow the
     request, it returns the user's name or True. To refuse it with 403, it returns None or False.
+
+    `labels(request, user)` returns further labels for a new turn, such as the user's tenant. It may
+    be async too.
 
     The application uses the cluster that `task.submit` would use.
     """
@@ -53,9 +59,11 @@ def chat_app(task: TaskFunction[..., str], *, authorize: Authorize) -> Starlette
         inspect.signature(authorize).bind(None, None)
     except TypeError:
         raise TypeError("authorize must be a function of (request, conversation)") from None
+    if labels is not None and not callable(labels):
+        raise TypeError("labels must be a function of (request, user)")
     routes = []
     for path, protocol in (("/vercel", Vercel), ("/ag-ui", AgUi)):
-        endpoint = _Endpoint(task, chat, authorize, protocol)
+        endpoint = _Endpoint(task, chat, authorize, labels, protocol)
         routes += [
             Route(path, endpoint.post, methods=["POST"]),
             Route(path + "/{id}", endpoint.messages),
@@ -72,9 +80,11 @@ class _Endpoint:
         task: TaskFunction[..., str],
         chat: Chat,
         authorize: Authorize,
+        labels: Labels | None,
         protocol: type[Protocol],
     ) -> None:
         self._task, self._chat, self._authorize, self._protocol = task, chat, authorize, protocol
+        self._labels = labels
 
     async def post(self, request: Request) -> Response:
         """Start a turn, or answer its approvals. A repeated request only streams the turn again."""
@@ -89,7 +99,7 @@ class _Endpoint:
         if post.message_id is None:
             turn = _latest(conversation)
         elif (turn := conversation.find(post.message_id)) is None:
-            turn = await self._start(conversation, post.message_id, post.text, user)
+            turn = await self._start(request, conversation, post.message_id, post.text, user)
         elif turn.text != post.text or (post.is_regeneration and turn != turns[-1]):
             raise ChatError(409, _EDITED)
         if post.decisions:
@@ -116,10 +126,7 @@ class _Endpoint:
 
     async def _open(self, request: Request, name: str) -> tuple[Conversation, str]:
         check_id("conversation", name)
-        if inspect.iscoroutinefunction(self._authorize):
-            user = await self._authorize(request, name)
-        elif inspect.isawaitable(user := await asyncio.to_thread(self._authorize, request, name)):
-            user = await user
+        user = await _call(self._authorize, request, name)
         if not isinstance(user, str | bool | None):  # an error response would count as true
             raise TypeError(
                 f"authorize must return the user's name, a bool or None, not {type(user).__name__}"
@@ -130,16 +137,26 @@ class _Endpoint:
         return await self._chat.open(client, name), "" if user is True else user
 
     async def _start(
-        self, conversation: Conversation, message_id: str, text: str, user: str
+        self, request: Request, conversation: Conversation, message_id: str, text: str, user: str
     ) -> Exchange:
         conversation.check_new(message_id, text)
         if len(conversation.running) >= MAX_UNFINISHED:
             raise ChatError(429, "Too many messages are waiting. Wait for the answer, or stop it.")
         key = "chat/" + sha256(f"{conversation.topic}/{message_id}".encode()).hexdigest()
         task = self._task.options(idempotency_key=key)
+        if self._labels is not None:
+            added = await _call(self._labels, request, user)
+            task = task.options(labels={**added, **task._options["labels"]})
         handle = await task.submit(conversation.name, text, message_id, user)
         await conversation.add(turn := Exchange(handle.task_id, message_id, text))
         return turn
+
+
+async def _call(callback: Callable[..., Any], *arguments: Any) -> Any:
+    if inspect.iscoroutinefunction(callback):
+        return await callback(*arguments)
+    result = await asyncio.to_thread(callback, *arguments)
+    return await result if inspect.isawaitable(result) else result
 
 
 def _latest(conversation: Conversation) -> Exchange | None:

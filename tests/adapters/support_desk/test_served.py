@@ -102,13 +102,14 @@ async def test_a_reload_a_502_and_a_killed_worker_in_the_middle_of_an_answer(dep
         async with chromium() as browser:
             tab = await browser.tab()
             lines = tab.page.locator("#chat p").all_inner_texts
-            start = ["Where is order 21?", *['order_status {"order":21}'] * 2]
+            start = ["Where is order 21?", 'order_status {"order":21}']
             await tab.open(url)
             await tab.page.get_by_label("Message").fill(start[0])
             await tab.press("Send")
             await tab.sees("patience.")
             await tab.page.route("**/ag-ui", lambda route: route.fulfill(status=502), times=1)
             await tab.page.reload()
+            await tab.sees(start[1])  # the tasks are read concurrently
             await tab.sees("patience.")
             assert await lines() == [*start, "Thank you for your patience."]
             await asyncio.to_thread(fleet.kill, "a1")
