@@ -34,7 +34,9 @@ async def read_earlier_turn(client: Client, task_id: str, token: int) -> TaskRec
             if note_of(first) == "restart":
                 turn.input, turn.submitted_ms = first.outcome, first.written_unix_ms
                 after = first.fencing_token
-            turn.attempts = [one for one in task.attempts if after < one.fencing_token <= token]
+            *leases, last = [one for one in task.attempts if after < one.fencing_token <= token]
+            # A restart resets the count before its lease is recorded.
+            turn.attempts = [*leases, replace(last, number=found.run.attempt)]
             turn.state, turn.charges = "completed", charges_of(turn.attempts)
             return turn
     raise NotFoundError(

@@ -90,6 +90,7 @@ async def test_an_earlier_turn_keeps_its_address_prompt_and_children() -> None:
             turn = await d.get((await d.get(link)).link("ask"))
             assert turn.texts(".tree a") == ["receive chat/ann", "ask", "reserve"]
             assert turn.texts(".message p") == [text, text.upper()]
+            assert turn.texts(".stat strong")[3].split()[0] == "1"
             assert turn.texts(".tree .cost")[0] == f"$0.01{count}0"
             assert (await d.http.get(turn.link("Download"))).json() == {"prompt": text}
             assert (f"--turns-back {3 - count}" in turn.text) is (count < 3)

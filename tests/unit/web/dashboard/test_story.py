@@ -105,6 +105,16 @@ async def test_a_long_wait_leaves_space_for_the_steps() -> None:
         assert "Not to scale" in page.text
 
 
+async def test_a_reply_that_is_not_valid_unicode_is_shown() -> None:
+    async with dashboard() as d:
+        client, reply = d.cluster.client, rb'{"role": "assistant", "content": "cut \ud83d"}'
+        await client.tasks.submit("q")
+        (held,) = await client.tasks.claim(["q"])
+        await client.journal.write(held, [JournalWrite(JournalState.STEP, "ask", reply)])
+        (text,) = (await d.get("task", id=held.task_id, step=1)).texts(".message p")
+        assert text.startswith("cut ")
+
+
 async def test_each_child_is_on_one_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tree, "STEPS_PER_PAGE", 2)
     async with dashboard() as d:
