@@ -11,6 +11,7 @@ from agentnode.runners.loading import load_registry
 from coord.client import Client
 from tests.support.pages import DOCS, Page, Shell
 from tests.support.rpc import local_node
+from tests.support.waiting import eventually
 
 PAGE = Page("guides/replay.md")
 
@@ -27,6 +28,9 @@ async def test_an_edited_prompt_is_shown_and_predicted(tmp_path, monkeypatch):
         process = await start(*arguments)
         ends.append(((await process.communicate())[0].decode(), process.returncode))
 
+    def is_waiting():
+        return any(one.wait for one in node.server.backend.state.tasks.values())
+
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", [*sys.path])
     monkeypatch.setitem(sys.modules, "app", None)
@@ -37,7 +41,12 @@ async def test_an_edited_prompt_is_shown_and_predicted(tmp_path, monkeypatch):
         shell = Shell([node.address], agentnode=agentnode)
         submit, replay = PAGE.block("task submit").splitlines()
         await shell.run(submit)
-        await agentnode("run", "app.py", "--exit-when-idle", "1s")
+        worker = await start("run", "app.py")
+        try:
+            await eventually(is_waiting)
+        finally:
+            worker.kill()
+            await worker.communicate()
         assert (await client.queues.get("default")).suspended == 1
         await shell.run(PAGE.block("task export"))
         assert ("Match" in ends[-1][0], ends[-1][1]) == (True, 0)

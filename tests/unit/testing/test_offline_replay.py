@@ -434,7 +434,7 @@ def chat(tone="brief", joint=" ", *, record_inputs=True):
     return agent
 
 
-async def test_earlier_turns_replay_from_the_history_until_they_are_erased(cluster):
+async def test_earlier_turns_replay_from_the_history_until_they_are_erased(cluster, tmp_path):
     client = cluster.client
     for text in "private", "one", "two" * 1_000:
         async with cluster.work(chat(record_inputs=text != "private")):
@@ -445,6 +445,10 @@ async def test_earlier_turns_replay_from_the_history_until_they_are_erased(clust
     assert "--turns-back 1" in await replayed(client, chat(), task_id)
     assert "with the recorded state" in await replayed(client, chat(), task_id, 1)
     assert "another state" in await replayed(client, chat(joint=","), task_id, 1)
+    exported = await Shell(client.endpoints).run(
+        f"coord task export {task_id} --turns-back 1 --out {tmp_path}/turn"
+    )
+    assert "restarted" in exported
     await client.tasks.cancel(task_id)
     assert "+prompt: 'kind one'" in await replayed(client, chat("kind"), task_id, 2)
     for back in 3, 4:
