@@ -1,6 +1,5 @@
 """Recorded inputs, with a prompt that grows."""
 
-from coord.client.runs.inputs import StepInputs
 from tests.combination.parts import Feature
 
 PROMPT = " ".join(map(str, range(100)))
@@ -20,6 +19,8 @@ class Inputs(Feature):
         return {"record_inputs": True}
 
     async def between_calls(self, ctx, program, answer):
+        from coord.client.runs.inputs import StepInputs  # older releases import this module too
+
         await ctx.step(_count_words, PROMPT)
         await ctx.step(_count_words, PROMPT + " more")
         entries = await self.client.journal.read(ctx.task_id)
