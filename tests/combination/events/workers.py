@@ -2,7 +2,6 @@
 
 from tests.combination.parts import Event
 from tests.combination.program import Program
-from tests.support.offline import checked
 
 
 class Crash(Event):
@@ -24,6 +23,8 @@ class Deploy(Event):
     name = "deploy"
 
     async def strike(self):
+        from tests.support.offline import checked  # older releases import this module too
+
         trial = self.trial
         old, trial.program = trial.workers, Program(trial, "second")
         report = await checked(self.client, trial.program.agent)

@@ -51,7 +51,7 @@ async def test_inputs_take_nothing_from_the_quotas_of_the_cluster(
         assert await recorded(cluster, handle.task_id) == [first]
 
 
-async def test_a_mailbox_agent_holds_its_conversation_once() -> None:
+async def test_the_state_holds_the_conversation_of_a_mailbox_agent_once() -> None:
     chatting, said = Agent(record_inputs=True), [noise(turn) for turn in range(12)]
 
     @chatting.mailbox("chat")
