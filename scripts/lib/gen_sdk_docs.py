@@ -10,6 +10,7 @@ from typing import Any
 
 import agentnode
 import coord.testing
+from agentnode import exports
 from coord.integrations import chat, usage
 from scripts.lib.declarations import definitions, docstring, fields, members, signatures
 from scripts.lib.docstrings import code, paragraphs
@@ -57,7 +58,7 @@ def page() -> str:
 
 def _page() -> Iterator[str]:
     yield INTRODUCTION
-    public = {name: getattr(agentnode, name) for name in agentnode.__all__}
+    public = {name: getattr(agentnode, name) for name in exports.__all__}
     of_client = [name for name, one in public.items() if one.__module__.startswith("coord.client")]
     sections = {title: names.split() for title, names in SECTIONS.items()}
     rest = sorted(set(public).difference(of_client, *sections.values()))

@@ -72,6 +72,7 @@ ON_REQUEST = (
     "tests/compat/test_upgrade.py::*",
     "tests/deploy/test_prometheus.py::*",
     "tests/e2e/test_bench.py::*",
+    "tests/e2e/test_tour.py::test_the_production_guide_*",
     "tests/e2e/test_chaos_run.py::test_every_nemesis_*",
     "tests/e2e/test_chaos_run.py::test_no_workflow_is_lost_*",
     "tests/e2e/test_dashboard_long_run.py::*",
