@@ -3,6 +3,7 @@
 import asyncio
 from functools import partial
 
+from coord.client import TaskState
 from tests.combination.parts import Event
 
 
@@ -31,4 +32,7 @@ class Revive(Cancel):
         await asyncio.sleep(10)
         for run in reversed(runs):
             run.retried = True
-            await trial.insist(partial(self.client.tasks.retry, run.root))
+            state = await trial.insist(partial(self.client.tasks.retry, run.root))
+            began = any(call.task_id == run.root for call in trial.model.calls)
+            if trial.origin.name == "mailbox" and state is TaskState.CANCELLED and not began:
+                run.root = ""  # the agent's next instance has received the order, and must answer
