@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
@@ -13,6 +12,7 @@ from agentnode.handler.registry import Registry
 from agentnode.offline import text
 from agentnode.offline.check import Check
 from agentnode.offline.compare import compare
+from coord import clock
 from coord.client import Client
 from coord.client.runs.recordings import Recording, RecordingError, read_recording
 from coord.client.transport.endpoints import VARIABLE
@@ -80,13 +80,13 @@ def _client(endpoints: str) -> Client:
 @contextmanager
 def _progress() -> Iterator[Callable[[int, int], None]]:
     """Show a bar on a terminal, and otherwise a line every few seconds."""
-    due_s = time.monotonic() + _PROGRESS_LINE_S
+    due_s = clock.now_s() + _PROGRESS_LINE_S
 
     def show(done: int, total: int) -> None:
         nonlocal due_s
         move(done, line := f"checked {done} of {total} runs", total)
-        if time.monotonic() >= due_s and not sys.stderr.isatty():
-            due_s = time.monotonic() + _PROGRESS_LINE_S
+        if clock.now_s() >= due_s and not sys.stderr.isatty():
+            due_s = clock.now_s() + _PROGRESS_LINE_S
             sys.stderr.write(f"{line}\n")
 
     with progress_bar("checking runs", None) as move:

@@ -10,7 +10,6 @@ SECTIONS: Final = {
         ("task", "tasks.task", "Submit, inspect, follow, approve, cancel and retry tasks."),
         ("workflow", "workflows.workflow", "Start, inspect, watch and control workflows."),
         ("history", "history.commands", "Search finished tasks and workflows."),
-        ("cost", "history.cost", "Show what model calls have cost."),
         ("schedule", "tasks.schedule", "Start work by cron expression or interval."),
         ("queue", "tasks.queue", "Inspect, pause and configure task queues."),
         ("web", "cluster.web", "Serve the dashboard and the HTTP API."),
@@ -22,6 +21,7 @@ SECTIONS: Final = {
         ("worker", "tasks.worker", "Inspect the workers that claim tasks."),
         ("deployment", "tasks.deployment", "Roll application versions out and back."),
         ("limit", "tasks.limit", "Manage shared slots, rates, budgets and circuit breakers."),
+        ("cost", "history.cost", "Show what model calls have cost."),
         ("session", "tasks.session", "Inspect the sessions of clients and workers."),
     ),
     "Messages and Data": (
