@@ -52,26 +52,17 @@ nav:
           - guides/frameworks/mcp.md
       - Workflows:
           - guides/workflows.md
-          - guides/workflow-files.md
-          - guides/workflow-maps.md
           - guides/workflow-failures.md
-          - guides/workflow-cleanup.md
       - Messages and shared state:
           - guides/mailboxes.md
-          - guides/mailbox-failures.md
           - guides/topics.md
-          - guides/subscribers.md
           - guides/board.md
-          - guides/locks.md
-          - guides/watches.md
           - guides/coordination.md
       - Routing and limits:
           - guides/scheduling.md
           - guides/rate-limits.md
           - guides/keys.md
-          - guides/fairness.md
       - Inspecting runs:
-          - guides/waiting-tasks.md
           - guides/dashboard.md
           - guides/history.md
           - guides/middleware.md
@@ -142,6 +133,10 @@ nav:
           - reference/schedules.md
           - reference/keys.md
           - reference/topics.md
+          - reference/mailboxes.md
+          - reference/shared-state.md
+          - reference/large-values.md
+          - reference/caching.md
           - reference/versions.md
       - Workflow definitions:
           - reference/workflow-functions.md

@@ -25,26 +25,23 @@ PRINTED = {
     "guides/client.md": ["100 of 100 done\n", "this token is read-only\n"],
     "guides/coordination.md": [
         "done\n",
+        "first\n",
+        "True\nTrue\nFalse\n",
+        "True\n",
         "2\nNone\n",
         re.escape("['account/ada', 'account/bob', 'rates']\n"),
         "None\n",
         "round 1 is complete\nround 2 is complete\n",
-        r"the leader is 10\.0\.0\.(\d)\nthe leader is 10\.0\.0\.(?!\1)\d\n",
         re.escape("{'search-1': '10.0.0.1:8080'}\n()\n"),
-        "first\n",
-        "(?s).*all resolved\n.*",
-    ],
-    "guides/watches.md": [
-        "put config/model\ndelete config/model\n",
-        re.escape("{b'flags/search': b'off'}\n{b'flags/search': b'on'}\n"),
-        re.escape("(b'agents/a1',) False\nNone\n"),
-        "True False\n",
-    ],
-    "guides/locks.md": [
-        "done\n",
-        "True\nTrue\nFalse\n",
-        "True\n",
+        r"the leader is 10\.0\.0\.(\d)\nthe leader is 10\.0\.0\.(?!\1)\d\n",
         re.escape("[1, 2, 3]\n"),
+        "put config/model\ndelete config/model\n",
+        re.escape("(b'agents/a1',) False\nNone\n"),
+    ],
+    "reference/shared-state.md": [
+        "(?s).*all resolved\n.*",
+        re.escape("{b'flags/search': b'off'}\n{b'flags/search': b'on'}\n"),
+        "True False\n",
     ],
 }
 

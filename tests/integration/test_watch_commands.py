@@ -19,8 +19,8 @@ async def shell() -> AsyncIterator[Shell]:
         yield Shell(cluster.client.endpoints)
 
 
-async def test_the_commands_of_the_guide(shell: Shell) -> None:
-    printed = await shell.run(Page("guides/watches.md").block("coord lease grant"))
+async def test_the_commands_of_the_reference(shell: Shell) -> None:
+    printed = await shell.run(Page("reference/shared-state.md").block("coord lease grant"))
     assert f"lease {shell.variables['lease']} renewed for 30" in printed
     events = [line.partition(" ")[2] for line in printed.splitlines()[-2:]]
     assert events == ["put agents/a2 = ready", "delete agents/a2 (was ready)"]

@@ -1,4 +1,4 @@
-"""The snippets of docs/guides/mailboxes.md and mailbox-failures.md."""
+"""The snippets of docs/guides/mailboxes.md."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ async def test_the_snippets_run(cluster: LocalCluster) -> None:
 
 
 async def test_a_failed_message_is_redriven(cluster: LocalCluster) -> None:
-    guide, client = Page("guides/mailbox-failures.md").module(), cluster.client
+    guide, client = Page("guides/mailboxes.md").module(), cluster.client
     run = Shell(client.endpoints).run
     cluster.work(guide.agent)
     assert await guide.shop(client) == ["tea", "milk"]
     assert (await run("coord mailbox list")).split()[-1] == "1"
     assert "jam is sold out" in await run("coord mailbox dead-letters cart/ann")
-    guide.stock.add("jam")
+    guide.sold_out = {"ham"}
     await client.mailboxes.send("cart/ann", "ham")
     await run("coord mailbox redrive cart/ann --offset 2")
     reply = await client.mailboxes.request("cart/ann", "tea")

@@ -15,7 +15,15 @@ from coord.testing import LocalCluster
 from tests.support.page_reader import Reader
 from tests.support.pages import Page
 
-FAIRNESS = Page("guides/fairness.md")
+ROUTING = Page(
+    "guides/scheduling.md",
+    "",
+    "Require labels and resources",
+    "Affinity",
+    "Balance the load",
+    "Start tasks together",
+)
+FAIRNESS = Page("guides/scheduling.md", "Priority and fairness")
 
 
 @pytest.fixture
@@ -25,7 +33,7 @@ def reader(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 async def test_routing(reader: Reader) -> None:
-    printed = await reader.follow(Page("guides/scheduling.md"))
+    printed = await reader.follow(ROUTING)
     assert "intro.png" in printed
     assert "outro.png" in printed
     task = await reader.modules["media.py"].thumbnail.submit("ada", "cat")
@@ -89,7 +97,7 @@ async def test_the_queue_settings(cluster: LocalCluster, reader: Reader) -> None
 
 
 async def test_explaining_a_wait(reader: Reader) -> None:
-    printed = await reader.follow(Page("guides/waiting-tasks.md"))
+    printed = await reader.follow(Page("guides/scheduling.md", "Find out why a task is waiting"))
     assert '"kind": "pause"' in printed
     assert "wanted_workers" in await reader.shell.run("coord queue stats media -o json")
 

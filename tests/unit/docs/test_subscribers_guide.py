@@ -7,7 +7,7 @@ from tests.support.pages import Page
 
 
 async def test_an_order_is_charged_and_invoiced_once() -> None:
-    guide = Page("guides/subscribers.md").module()
+    guide = Page("guides/topics.md").module()
 
     async def scenario(cluster: LocalCluster) -> None:
         guide.charges.clear()

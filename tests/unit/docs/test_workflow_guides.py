@@ -18,16 +18,14 @@ from tests.support.page_reader import Reader
 from tests.support.pages import Page
 
 WORKFLOWS = Page("guides/workflows.md")
-FILES = Page("guides/workflow-files.md")
-MAPS = Page("guides/workflow-maps.md")
+BUILDER = Page("reference/workflow-files.md", "Build a definition in code")
+MAPS = Page("reference/workflow-functions.md", "Maps")
 DEPLOYING = Page("guides/deploying.md")
 API = Page("reference/workflow-functions.md")
 WITH_TESTS = [
     WORKFLOWS,
-    MAPS,
     DEPLOYING,
     Page("guides/workflow-failures.md"),
-    Page("guides/workflow-cleanup.md"),
     Page("guides/keys.md"),
 ]
 SHOP = """
@@ -65,15 +63,13 @@ async def test_the_tests_in_the_guides_pass(page: Page, name: str) -> None:
 
 async def test_the_commands_work_in_order(reader: Reader) -> None:
     printed = await reader.follow(WORKFLOWS)
-    assert "raft: 20 pages, 2000 words" in printed
     assert '"thanks for 5"' in printed
     assert await reader.modules["flows.py"].expense.handle("expense-7").result() == "paid 500"
 
-    printed = await reader.follow(FILES)
-    assert "raft: 20 pages, 2000 words" in printed
+    assert printed.count("raft: 20 pages, 2000 words") == 2  # from Python and from the file
     assert "paxos: 20 pages, 2000 words" in printed
-    assert printed.endswith("completed\n")
-    from_file = read_text(FILES.block("# research.yaml"))
+    assert (await reader.follow(BUILDER)).endswith("completed\n")
+    from_file = read_text(WORKFLOWS.block("# research.yaml"))
     assert reader.modules["build.py"].definition.digest == from_file.digest
 
 
@@ -108,6 +104,8 @@ async def test_zipped_lists_in_python_and_in_a_file(cluster: LocalCluster) -> No
     guide, workflows = MAPS.module(), cluster.client.workflows
     cluster.work(guide.agent)
     assert [*await (await guide.totals.start(["ab", "abc"], [5, 10])).result()] == [7, 27]
+    partial = await (await guide.totals.start(["ab", "", "abc"], [5, 1, 10])).result()
+    assert (await partial.all(), await partial.missing()) == ([7, 27], [1])
     file = read_text(Page("reference/workflow-files.md").block("totals_file"))
     await workflows.start(file, {"skus": ["ab"], "quantities": [5]}, workflow_id="w")
     await workflows.wait("w")
