@@ -42,13 +42,10 @@ nav:
           - guides/schedules.md
           - guides/caching.md
           - guides/deploying.md
-          - guides/inspecting-runs.md
-          - guides/replay.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md
           - guides/frameworks/openai-agents.md
-          - guides/frameworks/a2a.md
           - guides/frameworks/mcp.md
       - Workflows:
           - guides/workflows.md
@@ -63,32 +60,17 @@ nav:
           - guides/rate-limits.md
           - guides/keys.md
       - Inspecting runs:
-          - guides/dashboard.md
+          - guides/inspecting-runs.md
+          - guides/replay.md
           - guides/history.md
           - guides/middleware.md
-          - guides/tracing.md
-          - guides/bulk.md
       - Clients:
           - guides/cli.md
-          - guides/tour.md
           - guides/client.md
           - guides/http.md
-          - guides/typescript.md
           - guides/webhooks.md
-          - guides/web-app.md
-          - guides/any-language.md
       - Examples:
-          - guides/examples/README.md
-          - guides/examples/report.md
-          - guides/examples/support.md
-          - guides/examples/evaluation.md
-          - guides/examples/planner.md
-          - guides/examples/recommender.md
-          - guides/examples/placement.md
-          - guides/examples/training.md
-          - guides/examples/handover.md
-          - guides/examples/saga.md
-          - guides/examples/try_confirm_cancel.md
+          - guides/examples.md
   - Operations:
       - operations/install.md
       - operations/cluster.md
@@ -121,9 +103,11 @@ nav:
           - reference/task-context.md
           - reference/guarantees.md
           - reference/replay-rules.md
+          - reference/replay-commands.md
           - reference/task-types.md
           - reference/embedded.md
           - reference/model-calls.md
+          - reference/frameworks.md
           - reference/chat.md
           - reference/testing.md
           - reference/worker.md
@@ -138,6 +122,9 @@ nav:
           - reference/large-values.md
           - reference/caching.md
           - reference/versions.md
+          - reference/history.md
+          - reference/bulk.md
+          - reference/tracing.md
       - Workflow definitions:
           - reference/workflow-functions.md
           - reference/workflow-files.md
@@ -148,6 +135,10 @@ nav:
           - reference/cli-conventions.md
           - reference/input-files.md
           - reference/client.md
+          - reference/client-conventions.md
+          - reference/http.md
+          - reference/webhooks.md
+          - reference/dashboard.md
           - reference/errors.md
           - reference/metrics.md
           - reference/etcd.md

@@ -2,6 +2,8 @@
 
 Each agent has one instance for each conversation, which the first message to its mailbox starts.
 The instance that holds the conversation answers the customer, or hands it to a colleague and ends.
+It keeps the history as its state through `ctx.restart`, holds no slot between questions, and ends
+after 30 minutes of silence.
 """
 
 from __future__ import annotations

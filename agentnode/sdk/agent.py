@@ -61,7 +61,7 @@ class Agent:
 
     With `record_inputs`, steps and effects also record their arguments, with secret types masked.
     To redact more, pass a function that takes a step's name and its arguments as a dict, and
-    returns what to record; see docs/guides/history.md.
+    returns what to record; see docs/guides/inspecting-runs.md.
     """
 
     def __init__(

@@ -1,5 +1,25 @@
 """Simulates the customers, the manager and an operator through a prompt edit, a worker kill and
-bad messages. `LoadTest.run` has the sequence of events."""
+bad messages. `LoadTest.run` has the sequence of events.
+
+By default, 200 customers ask about their orders, five at a time, and later follow up. Pass a number
+to `scripts/example support` for another size. Every fourth order is lost, and the manager approves
+four refunds in five. While customers talk, the leader or a worker is killed every five seconds.
+
+- Prompt edit: the workers are replaced with an edited copy of desk.py while 50 refunds await
+  approval. All 50 must be parked. The operator keeps the old letter for half of them, and the
+  others rerun and ask for approval again.
+- Worker kill: SIGKILL arrives after the bank has paid, and before the payment is recorded. Another
+  worker must repeat the call with the same idempotency key.
+- Bad messages: 40 messages have an attachment, and each must get status 400. The desk must still
+  know the order number, which the follow-up omits.
+
+The command exits with status 1 unless all of these hold:
+
+- Every answer has exactly the expected text. For a refund, that is the letter last approved.
+- The bank has paid each approved refund once, and no other.
+- Each of the three events affected a conversation.
+- 99.9% of the messages get a response within 15 seconds, and the mean latency is below 2 seconds.
+  For a refund, the time ends when the manager is asked."""
 
 from __future__ import annotations
 

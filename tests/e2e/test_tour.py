@@ -23,7 +23,9 @@ from tests.support.pages import Page, Shell
 from tests.support.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-TOUR = Page("guides/tour.md")
+TOUR = Page(
+    "guides/cli.md", "", "Tasks", "Workflows", "Failover", "Limits", "Locks and keys", "Clean up"
+)
 
 pytestmark = pytest.mark.integration
 

@@ -18,11 +18,14 @@ import pytest
 from coord.node.config import load_config
 from coord.provision.cluster import CREDENTIALS
 from tests.support.coord_command import coord_here
+from tests.support.pages import Page
 from tests.support.secured_endpoint import secured_endpoint
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+# test_tour.py and test_web_app_page.py run the other sections of these pages.
+SECTIONS = {"guides/cli.md": ["Write scripts", "Authenticate"], "guides/client.md": [""]}
 PRINTED = {
-    "guides/client.md": ["100 of 100 done\n", "this token is read-only\n"],
+    "guides/client.md": ["100 of 100 done\n"],
+    "reference/client-conventions.md": ["this token is read-only\n"],
     "guides/coordination.md": [
         "done\n",
         "first\n",
@@ -47,7 +50,7 @@ PRINTED = {
 
 
 def blocks(page: str, language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", (DOCS / page).read_text("utf-8"), re.M | re.S)
+    return Page(page, *SECTIONS.get(page, ())).blocks(language)
 
 
 def commands(page: str) -> list[list[str]]:
@@ -107,7 +110,7 @@ def test_the_programs_of_a_guide(page: str, capsys: pytest.CaptureFixture[str]) 
 def test_the_command_line_guide(shell: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (lines,) = blocks("guides/cli.md", "json")
     (shell / "pages.jsonl").write_text(lines, "utf-8")
-    printed = run_page("guides/cli.md", capfd)
+    printed = run_page("guides/cli.md", capfd) | run_page("reference/cli-conventions.md", capfd)
     assert "deploying" in printed["lock acquire"]
     assert printed["kv get"] == "hello"
     assert "submitter" in printed["--credentials ann.credentials"]

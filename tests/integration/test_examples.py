@@ -33,7 +33,7 @@ async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:
 
 
 async def test_agents_hand_conversations_over_although_workers_crash() -> None:
-    shown = Page("guides/examples/handover.md").block("This is triage")
+    shown = Page("guides/examples.md").block("This is triage")
     async with LocalCluster(seed=3, crash_permille=50) as cluster:
         cluster.work(handover.agent, workers=2, lease_ttl_ms=1_000)
         talks = [handover.converse(cluster.client, name) for name in ("ann", "bob")]

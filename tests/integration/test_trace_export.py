@@ -83,7 +83,7 @@ def collector() -> Iterator[Collector]:
 
 async def test_a_trace_continues_in_the_process_of_a_handler(tmp_path, collector, monkeypatch):
     recorder = Recorder(monkeypatch)
-    *variables, _, run, module = shlex.split(Page("guides/tracing.md").block("agentnode run"))
+    *variables, _, run, module = shlex.split(Page("guides/middleware.md").block("agentnode run"))
     (tmp_path / module).write_text(APP)
     env = collector.environment(**dict(one.split("=") for one in variables))
     async with local_node() as node, Client(node.address) as client:

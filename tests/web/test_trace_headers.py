@@ -16,7 +16,7 @@ TASK = {"tasks": [{"queue": "q"}]}
 
 
 async def test_the_snippet_of_the_guide_reaches_a_worker(cluster) -> None:
-    words = shlex.split(Page("guides/tracing.md").block("curl").replace("\\\n", " "))
+    words = shlex.split(Page("reference/tracing.md").block("curl").replace("\\\n", " "))
     headers = [tuple(words[at + 1].split(": ")) for at, one in enumerate(words) if one == "-H"]
     headers += [("tracestate", "a=1"), ("tracestate", "b=2")]
     path, body = "/" + words[1].split("/", 3)[3], words[words.index("-d") + 1]

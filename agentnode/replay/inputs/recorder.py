@@ -107,7 +107,7 @@ class Recorder:
         if item.duration_ms and known is not None and known.input == forms.NO_SPACE:
             self._warn(
                 "an input is not recorded, because the space for inputs is used up: record less, or"
-                " raise the quota (see docs/guides/history.md)"
+                " raise the quota (see docs/reference/history.md)"
             )
         found = self._unconfirmed.pop((item.state, item.key), None)
         if found and found.base and (known is None or known.input == found.stored):

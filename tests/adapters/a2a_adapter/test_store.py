@@ -145,7 +145,7 @@ async def test_a_subscriber_behind_the_history_gets_the_current_task(cluster: Lo
 
 async def converse(endpoints: Any, fault: Callable[[], Awaitable[None]]) -> None:
     """Start a task on one replica and follow it on the other, through a fault."""
-    guide = Page("guides/frameworks/a2a.md").module()
+    guide = Page("guides/frameworks/mcp.md", "Replicate an A2A server").module()
 
     async def say(agent: Any, text: str, **ids: str) -> list[Any]:
         message = new_text_message(text, role=types.Role.ROLE_USER, **ids)

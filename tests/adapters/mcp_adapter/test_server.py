@@ -27,7 +27,7 @@ from tests.support.rpc import local_node
 
 pytestmark = pytest.mark.slow
 
-PAGE = Page("guides/frameworks/mcp.md")
+PAGE = Page("guides/frameworks/mcp.md", "", "Serve MCP over HTTP")
 READS = {"overview", "task_types", "search", "wait", "explain"}
 agent = Agent()
 

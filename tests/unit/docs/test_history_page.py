@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from agentnode import Agent
 from coord.cli.exits import CommandError
 from coord.testing import LocalCluster
 from tests.support.history import finish
@@ -38,6 +39,12 @@ async def test_the_guide() -> None:
         assert "10 GiB on each node" in await shell.run(PAGE.block("coord history set"))
         assert "medical" in await shell.run(PAGE.block("coord history erase"))
         assert "no matching runs" in await shell.run("coord history list")
+
+
+def test_the_redaction_example() -> None:
+    redact = Page("guides/inspecting-runs.md").module(Agent=Agent).redact
+    assert redact("charge_card", {"number": "4242"}) is None
+    assert redact("greet", {"name": "Ann", "email": "ann@example.org"}) == {"name": "Ann"}
 
 
 async def test_workflows_and_control_characters_in_the_output() -> None:

@@ -17,8 +17,8 @@ from tests.support.pages import Page, Shell
 async def open_page(cluster, tmp_path):
     async with AsyncExitStack() as stack:
 
-        async def opened(name):
-            page = Page(name)
+        async def opened(name, *headings):
+            page = Page(name, *headings)
             return page, await stack.enter_async_context(project_of(page, cluster, tmp_path))
 
         yield opened
@@ -110,7 +110,7 @@ async def test_side_effects():
 
 
 async def test_any_language(open_page):
-    page, project = await open_page("guides/any-language.md")
+    page, project = await open_page("guides/http.md", "Run any program as a worker")
     assert json.loads(await project.run(page.block("agentnode exec")))["bytes"] > len("hello")
 
 

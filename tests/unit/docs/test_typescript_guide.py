@@ -12,7 +12,7 @@ from tests.support.pages import Page
 from tests.support.rpc import local_node
 from tests.support.web import web_client
 
-PAGE = Page("guides/typescript.md")
+PAGE = Page("guides/http.md", "Call agents from TypeScript")
 ADDRESS = "http://127.0.0.1:7700"
 
 

@@ -362,7 +362,7 @@ async def test_the_command_changes_nothing_without_a_clear_order(
 
 
 async def test_the_guide(cluster: LocalCluster) -> None:
-    client, page = cluster.client, Page("guides/bulk.md")
+    client, page = cluster.client, Page("guides/history.md", "Retry or cancel many runs")
     shell, guide = Shell(client.endpoints), page.module()
     await client.queues.pause("other")
     ids = await submit(client, 3, "emails", labels={"customer": "acme"})
@@ -377,7 +377,7 @@ async def test_the_guide(cluster: LocalCluster) -> None:
     assert await guide.close_account(client, "ada") == 2
     started = await client.workflows.start({"name": "w", "nodes": {"a": {"queue": "q"}}})
     await kill(client, 1)
-    await guide.delete_finished(client, "w")
+    await Page("reference/bulk.md").module().delete_finished(client, "w")
     with pytest.raises(NotFoundError):
         await client.workflows.get(started.workflow_id)
 

@@ -78,7 +78,8 @@ def shop(form, *middleware):
 
 async def test_the_guide(cluster, tmp_path, monkeypatch, caplog):
     monkeypatch.chdir(tmp_path)
-    guide = Page("guides/middleware.md").module()
+    sections = "Report errors", "Carry request context", "Provide dependencies"
+    guide = Page("guides/middleware.md", *sections).module()
     guide.request_id.set("r-7")
     handle = await guide.order.submit("tea")
     guide.request_id.set("")

@@ -71,7 +71,7 @@ async def submit_with(cluster: LocalCluster, *parents: str, state: str = "", **s
 
 
 async def test_the_guide(cluster: LocalCluster, recorder: Recorder) -> None:
-    page = Page("guides/tracing.md")
+    page = Page("guides/middleware.md", "Trace with OpenTelemetry")
     guide = page.module()
     cluster.work(guide.agent, slots=1)
     assert await guide.handle_request("raft") == "NOTES ON RAFT"
@@ -378,7 +378,7 @@ def test_the_variables_decide_about_the_export(
 def test_the_provider_of_the_application_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     without_provider(monkeypatch)
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://127.0.0.1:1")
-    Page("guides/tracing.md").module().set_up_tracing()
+    Page("guides/middleware.md", "Trace with OpenTelemetry").module().set_up_tracing()
     own = trace.get_tracer_provider()
     assert isinstance(own, TracerProvider)
     start_export()
