@@ -47,6 +47,8 @@ def checked_key(source: object, names: Sequence[str]) -> Key | Placeholder:
     for name in needed:
         if name not in names:
             known = ", ".join(names) or "none"
+            if isinstance(source, ArgumentKey) and len(names) == 1:
+                known += f'. For a field of it, write key("{names[0]}.{source.path}")'
             raise TypeError(f"{_shown(source)}: no argument is named {name!r}; available: {known}")
     return source
 

@@ -328,6 +328,7 @@ class Service:
         ({"fairness": "text"}, alone, 'write key("text") to use an argument'),
         ({"fairness": 3}, alone, 'a key must be key("argument") or a function, not 3'),
         ({"fairness": key("user")}, alone, "no argument is named 'user'; available: text"),
+        ({"fairness": key("user")}, alone, 'For a field of it, write key("text.user")'),
         ({"fairness": lambda user: user}, alone, "no argument is named 'user'"),
         ({"idempotency_key": "a"}, alone, "f.options(idempotency_key=...)"),
         ({}, Odd, "a task must be a function, not"),
