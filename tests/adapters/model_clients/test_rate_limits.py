@@ -134,3 +134,8 @@ async def test_the_guide_to_costs(monkeypatch: pytest.MonkeyPatch) -> None:
         await handle.result()
         commands = page.block("coord cost").replace("t42", handle.task_id)
         assert (await Shell(cluster.client.endpoints).run(commands)).count("$0.0001") == 4
+
+        guide.llm = ChatApi("Very |short.").client
+        assert await (await guide.answer.submit(QUESTION["messages"])).result() == "Very short."
+        spending = await Shell(cluster.client.endpoints).run("coord limit keys tokens")
+        assert spending.count(" 120 ") == 2

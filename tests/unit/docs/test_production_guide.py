@@ -19,9 +19,10 @@ async def test_a_budget_delays_only_its_own_tenant(cluster, capsys):
         assert (await ada.decide(True)).shown[-1] == "Your tea is on its way."
 
         delayed = ada.say("Buy coffee")
-        other = await shop.reply.submit("grace:1", "Buy milk", user="grace")
-        await other.wait_for_approval("buy")
         await cluster.advance(minutes=1)
+        shop.TENANTS["ada"] = "globex"  # the page's login knows only one user
+        other = Site(name="ada:2", app=shop.app, api="/chat/vercel")
+        assert (await other.say("Buy milk")).shown[0] == ("price", {"item": "milk"}, 12)
         assert delayed.shown == []
 
         await shell.run(increase)
