@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
+from functools import partial
 from typing import Any, Generic, Literal, TypeVar, cast, overload
 
 from agentnode.base.durations import Duration, to_ms
@@ -12,17 +13,16 @@ from agentnode.handler.child_handles import ChildHandle, in_order_of_ending
 from agentnode.handler.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
 from coord.client import (
-    Client,
-    NotFoundError,
     OutputChunk,
-    OutputEnd,
     OutputEvent,
     Task,
     TaskApproval,
     TaskState,
 )
+from coord.client.runs.bursts import call_latest, cancel_latest, latest, stream_latest
 from coord.client.tasks.convert import result_of
 from coord.client.tasks.waiting import ends_of_bursts
+from coord.client.transport.retry import end_of_wait
 from coord.terminal.progress import progress_bar
 
 R = TypeVar("R")
@@ -31,7 +31,8 @@ H = TypeVar("H", bound="Handle[Any] | ChildHandle[Any]")
 
 class Handle(Generic[R]):
     """A handle to a submitted task. `existed` is true if its idempotency key matched an existing
-    task. If a later submit replaces a debounced task, `result`, `status` and `stream` follow it."""
+    task. If a later submit replaces a debounced task, the handle follows its successor, except in
+    `info` and `fork`."""
 
     def __init__(
         self,
@@ -69,7 +70,7 @@ class Handle(Generic[R]):
     async def status(self) -> TaskState:
         """Return the state of the task."""
         client = await self._connections.client()
-        return (await _latest(client, self.task_id)).state
+        return (await latest(client, self.task_id)).state
 
     async def info(self) -> Task:
         """Return the task's details, including its progress, worker and last error."""
@@ -81,34 +82,34 @@ class Handle(Generic[R]):
         stream starts with the output that the cluster still retains, or after the chunk `after`.
         See `client.tasks.stream` for the events."""
         client = await self._connections.client()
-        task_id = self.task_id
-        if after is not None:  # the chunk may be a successor's
-            task_id = await _successor(client, task_id) or task_id
-        while True:
-            async with aclosing(client.tasks.stream(task_id, after=after)) as events:
-                with slot_lent():
-                    async for event in events:
-                        if _is_cancelled(event) and (later := await _successor(client, task_id)):
-                            task_id = later
-                            break
-                        yield event
-                    else:
-                        return
+        async with aclosing(stream_latest(client, self.task_id, after)) as events:
+            with slot_lent():
+                async for event in events:
+                    yield event
 
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
         """Send a signal, which the task receives with `ctx.wait`. Returns whether the task was
         waiting for it. A repeated signal with the same `signal_id` is ignored."""
         client = await self._connections.client()
-        return await client.tasks.signal(self.task_id, name, value, signal_id=signal_id)
+        send = partial(client.tasks.signal, name=name, value=value, signal_id=signal_id)
+        return await call_latest(client, self.task_id, send)
 
     async def wait_for_approval(
         self, name: str, *, timeout_ms: Duration | None = None
     ) -> TaskApproval:
         """Wait until the task calls `ctx.approve` with this name, and return the request. Raises
         FailedPreconditionError if the task finishes first, and DeadlineError after `timeout_ms`."""
-        tasks = (await self._connections.client()).tasks
+        client, limit_ms = await self._connections.client(), to_ms(timeout_ms)
+        deadline = end_of_wait(limit_ms)
+
+        async def wait(task_id: str) -> TaskApproval:
+            wait_ms = limit_ms
+            if deadline is not None and task_id != self.task_id:
+                wait_ms = deadline.remaining_ms
+            return await client.tasks.wait_for_approval(task_id, name, wait_ms=wait_ms)
+
         with slot_lent():
-            return await tasks.wait_for_approval(self.task_id, name, wait_ms=to_ms(timeout_ms))
+            return await call_latest(client, self.task_id, wait)
 
     async def decide(
         self,
@@ -121,10 +122,16 @@ class Handle(Generic[R]):
     ) -> int:
         """Approve or reject a pending call of `ctx.approve`, as `client.tasks.decide` does. The
         call fails if the task has not asked yet; see `wait_for_approval`."""
-        tasks = (await self._connections.client()).tasks
-        return await tasks.decide(
-            self.task_id, name, approve=approve, request_id=request_id, by=by, reason=reason
+        client = await self._connections.client()
+        send = partial(
+            client.tasks.decide,
+            name=name,
+            approve=approve,
+            request_id=request_id,
+            by=by,
+            reason=reason,
         )
+        return await call_latest(client, self.task_id, send)
 
     async def fork(self, *, after: int, idempotency_key: str = "") -> Handle[R]:
         """Submit a copy of the task that keeps the first `after` journal entries, and return its
@@ -137,33 +144,13 @@ class Handle(Generic[R]):
         """Change the priority of the unfinished task, and return its state. Higher values run
         first."""
         client = await self._connections.client()
-        return await client.tasks.set_priority(self.task_id, priority)
+        send = partial(client.tasks.set_priority, priority=priority)
+        return await call_latest(client, self.task_id, send)
 
     async def cancel(self, reason: str = "") -> TaskState:
         """Cancel the task and return its state. If its handler is running, it is cancelled too."""
         client = await self._connections.client()
-        return await client.tasks.cancel(self.task_id, reason)
-
-
-async def _latest(client: Client, task_id: str) -> Task:
-    """Return a task, or the one that now runs in its place."""
-    while True:
-        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
-        if not task.merged_into:
-            return task
-        task_id = task.merged_into
-
-
-async def _successor(client: Client, task_id: str) -> str:
-    try:
-        latest = await _latest(client, task_id)
-    except NotFoundError:  # the stream decides what a purged task means
-        return ""
-    return "" if latest.task_id == task_id else latest.task_id
-
-
-def _is_cancelled(event: OutputEvent) -> bool:
-    return isinstance(event, OutputEnd) and event.state is TaskState.CANCELLED
+        return await cancel_latest(client, self.task_id, reason)
 
 
 def task_result(kind: ValueType, task_id: str, data: bytes) -> Any:

@@ -30,6 +30,7 @@ class ClientContext:
     name: str = ""
     closed: bool = False
     made_after_forks: int = 0
+    known_level: int = 0  # the cluster has at least this feature level
     polls: LongPolls = field(init=False)
     waits: SharedWaits = field(init=False)
 

@@ -116,6 +116,7 @@ class StoredOptions(NamedTuple):
     """The options that a task stores, with defaults filled in. Equal ones share one object."""
 
     {stored_fields}
+    debounce_user: int = 0  # the revision that created the submitter of a debounced task
 
 def sets_stored_options(spec: TaskSpec) -> bool:
     """Return whether a spec sets any field of `StoredOptions`. Most do not."""

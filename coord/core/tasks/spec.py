@@ -86,6 +86,7 @@ class StoredOptions(NamedTuple):
     cache_ms: int = 0
     debounce_ms: int = 0
     debounce_max_wait_ms: int = 0
+    debounce_user: int = 0  # the revision that created the submitter of a debounced task
 
 
 def sets_stored_options(spec: TaskSpec) -> bool:

@@ -105,7 +105,7 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     if task.token and task.last_attempt is None and ctx.level >= HANDOVER_LEVEL:
         task.last_attempt = UNKNOWN_ATTEMPT
     if task.needs is not None and _is_in_burst(task):
-        queue.keyed.leave_burst(task.type, task.needs, task.serial)
+        queue.keyed.leave_burst(task.type, task.needs, task.options.debounce_user, task.serial)
     token = ctx.next_revision()
     task.state = CLAIMED
     task.token = task.mod_revision = token
@@ -152,7 +152,7 @@ def relabel(ctx: Context, tables: TaskTables, task: Task, labels: dict[str, str]
 def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Remove a task from the index of its present state, and end its lease if it has one."""
     if task.needs is not None and _is_in_burst(task):
-        queue.keyed.leave_burst(task.type, task.needs, task.serial)
+        queue.keyed.leave_burst(task.type, task.needs, task.options.debounce_user, task.serial)
     now_in = task.state
     if now_in is CLAIMED:
         _leave_holder(ctx, tables, queue, task)
@@ -279,7 +279,7 @@ def enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
     if keeps:
         admission.hold_key(queue.ready, needs)
     if _is_in_burst(task):
-        queue.keyed.enter_burst(task.type, needs, task.serial)
+        queue.keyed.enter_burst(task.type, needs, task.options.debounce_user, task.serial)
 
 
 def _is_in_burst(task: Task) -> bool:

@@ -20,9 +20,11 @@ from starlette.types import Receive, Scope, Send
 
 from coord.client import Client
 from coord.client.journal_types import JOURNAL_FORMAT
+from coord.client.runs.bursts import if_supported
 from coord.pb import auth_pb2, common_pb2, output_pb2, session_pb2, task_pb2
 from coord.security.tokens import Token, TokenKind, new_token
 from coord.web.api import idempotency
+from coord.web.api.bursts import BurstWait
 from coord.web.api.json_reader import read_message
 from coord.web.api.json_writer import write_message
 from coord.web.api.large_values import Downloads, uploaded
@@ -67,15 +69,19 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
         lease = login_client(request, message.user)
     else:
         lease = web.clients.for_login()
+    bursts = BurstWait(message) if isinstance(message, task_pb2.WaitTasksRequest) else None
     with ExitStack() as until_sent:
         async with lease as client:
             async with uploaded(client, message):
-                calling = _call(client, method, message)
+                ask = partial(_checked_call, client, method, message)
+                calling = ask() if bursts is None else bursts.run(ask)
                 if getattr(message, "wait_ms", 0):
                     calling = while_connected(request, calling, method.reads)
                 reply = await calling
             await until_sent.enter_context(closing(Downloads(client, web))).resolve(message, reply)
             fingerprint = client._core.caller.discovery.access.fingerprint
+        if bursts is not None:
+            reply = bursts.as_requested(reply)
         extra = {"token": replace(token, fingerprint=fingerprint).text} if token else None
         text = await converted(reply.ByteSize(), partial(write_message, reply, extra))
         return _Answer(text, until_sent.pop_all())
@@ -147,6 +153,16 @@ def _draw_token(message: Any) -> Token | None:
     token = new_token(TokenKind.ACCESS)
     message.secret_hash = token.secret_hash
     return token
+
+
+async def _checked_call(client: Client, method: ApiMethod, message: Any) -> Any:
+    core, call = client._core, partial(_call, client, method, message)
+    if isinstance(message, task_pb2.SubmitRequest) and any(t.debounce_ms for t in message.tasks):
+        return await if_supported(core, "debounce", core.deadline(None), call)
+    receipt = getattr(message, "receipt", None)
+    if isinstance(receipt, common_pb2.Receipt) and message.HasField("receipt"):
+        return await if_supported(core, "a receipt", core.deadline(None), call)
+    return await call()
 
 
 async def _call(client: Client, method: ApiMethod, message: Any) -> Any:

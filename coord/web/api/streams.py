@@ -20,6 +20,7 @@ from starlette.responses import Response
 from coord import clock
 from coord.client import Client, WorkflowState
 from coord.client.output_types import OutputChunk, OutputEvent, OutputGap, OutputReset
+from coord.client.runs.bursts import stream_latest
 from coord.client.transport.errors import NotFoundError
 from coord.pb import task_pb2
 from coord.pb import workflow_pb2 as pb
@@ -78,7 +79,7 @@ async def _output(client: Client, task_id: str, after: Position) -> Events:
     exists = task_pb2.GetTaskRequest(task_id=task_id, omit_payload=True, accept_pointers=True)
     await client._core.read(_GET_TASK, exists, None)
     yield None
-    async with aclosing(client.tasks.stream(task_id, after=after)) as events:
+    async with aclosing(stream_latest(client, task_id, after)) as events:
         async for event in events:
             yield _output_event(event)
 

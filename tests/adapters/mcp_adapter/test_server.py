@@ -60,6 +60,17 @@ async def call(assistant: Any, tool: str, **arguments: Any) -> Any:
     return result.content[0].text if result.is_error else result.structured_content
 
 
+async def test_the_tools_follow_a_debounced_task(cluster: LocalCluster) -> None:
+    cluster.work(agent)
+    debounced = publish.options(concurrency_key="k", debounce_ms=5_000)
+    first, last = [(await debounced.submit(text)).task_id for text in ("old", "new")]
+    async with mcp.Client(create_server(cluster.client, allow_writes=True)) as assistant:
+        assert not (await call(assistant, "wait", id=first, wait_ms=0))["finished"]
+        assert (await call(assistant, "explain", id=first))["id"] == last
+        await call(assistant, "signal", id=first, name="approved", value=True)
+        assert (await call(assistant, "wait", id=first))["result"] == "NEW"
+
+
 async def test_a_task_is_submitted_explained_signalled_and_found(cluster: LocalCluster) -> None:
     cluster.work(agent)
     async with mcp.Client(create_server(cluster.client, allow_writes=True)) as assistant:

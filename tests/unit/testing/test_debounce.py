@@ -7,11 +7,21 @@ from datetime import timedelta
 import pytest
 
 from agentnode import Agent, Concurrency, Context, Debounce, Node, TaskFailedError, gather, key
-from coord.client import Client, CoordError, DeadlineError, InvalidArgumentError, TaskState
+from coord.client import (
+    Client,
+    CoordError,
+    Credentials,
+    DeadlineError,
+    InvalidArgumentError,
+    TaskState,
+)
+from coord.pb.task_pb2 import SubmitRequest
+from coord.rpc.services.tasks.service import TaskService
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 from tests.support.rpc import local_node
 from tests.support.virtual_time import on_virtual_time
+from tests.support.web import call, events_in, refusal, web_client
 
 RULE = Debounce(key("doc"), quiet_ms=timedelta(seconds=10), max_wait_ms=30_000)
 
@@ -159,6 +169,67 @@ async def test_keys_tenants_types_and_namespaces_have_their_own_bursts(cluster):
     assert sorted(runs) == [(1, 10), (2, 10), (3, 10), (4, 0), (5, 0)]
 
 
+async def test_each_user_has_its_own_bursts():
+    async with LocalCluster(roles=["worker"]) as cluster:
+        (agent, index, _), auth, ids = program(cluster), cluster.client.auth, []
+        await auth.put_role("narrow", ["submit queue:default"])
+        for user in "ann", "bob":
+            await auth.put_user(user, ["narrow"])
+        for edit, user in enumerate(["ann", "bob", "ann", "bob"]):
+            credentials = Credentials((await auth.create_token(user)).text)
+            async with (
+                Client(cluster.client.endpoints, credentials=credentials) as client,
+                agent.connect(client),
+            ):
+                ids.append((await index.submit("a", edit)).task_id)
+                assert await (await index.submit("b", edit)).cancel() is TaskState.CANCELLED
+        checked_state(cluster)
+        cluster.work(agent)
+        assert await gather(*map(index.handle, ids)) == [2, 3, 2, 3]
+
+
+async def test_a_handle_controls_its_successor_and_no_signal_is_lost(cluster):
+    agent = Agent()
+
+    @agent.task(debounce=RULE)
+    async def review(ctx: Context, doc: str, edit: int) -> list[int]:
+        return [await ctx.approve("ok", edit), await ctx.wait("go")]
+
+    cluster.work(agent)
+    first, _ = [await review.submit("a", edit) for edit in (1, 2)]
+    await first.signal("go", 7)
+    assert await first.set_priority(1) is TaskState.SCHEDULED
+    third, fourth = [await review.submit("a", edit) for edit in (3, 4)]
+    await third.cancel()
+    assert await fourth.status() is TaskState.CANCELLED
+    await first.wait_for_approval("ok", timeout_ms=60_000)
+    await first.decide("ok")
+    assert await first.result(timeout_ms=60_000) == [2, 7]
+    with pytest.raises(CoordError) as late:
+        await first.signal("go", 8)
+    assert late.value.reason == "TASK_FINISHED"
+
+
+async def test_http_callers_get_the_result_and_output_of_their_burst(cluster):
+    agent, index, _ = program(cluster)
+    cluster.work(agent)
+    ids = [(await index.submit("a", edit)).task_id for edit in (1, 2)]
+    async with web_client(cluster.client.endpoints) as http:
+        early = asyncio.gather(
+            call(http, "Tasks/Wait", {"task_ids": [*ids, "t999"], "wait_ms": 60_000}),
+            http.get(f"/events/tasks/{ids[0]}"),
+        )
+        for wait_ms in 0, 2_000:
+            body = {"task_ids": ids[:1], "wait_ms": wait_ms}
+            assert not (await call(http, "Tasks/Wait", body))["all_done"]
+        last = await index.submit("a", 3)
+        waited, streamed = await early
+    found = [(one["task_id"], one["merged_into"], one["result"]) for one in waited["tasks"]]
+    assert found == [(one, last.task_id, 3) for one in ids]
+    assert waited["unknown_task_ids"] == ["t999"]
+    assert events_in(streamed.text)[0][2] == {"value": 3}
+
+
 async def test_only_submits_form_bursts(cluster):
     agent, index, runs = program(cluster)
 
@@ -227,11 +298,24 @@ async def test_contradictory_options_are_refused(cluster):
 
 
 @on_virtual_time
-async def test_an_older_cluster_refuses_it():
+async def test_an_older_leader_does_not_get_to_ignore_it(monkeypatch):
+    submit = TaskService.submit
+
+    async def ignore_debounce(self, request):
+        message = request.parse(SubmitRequest)
+        for task in message.tasks:
+            task.debounce_ms = 0
+        return await submit(self, request.with_request(message))
+
+    monkeypatch.setattr(TaskService, "submit", ignore_debounce)
     async with local_node(level=8) as node, Client(node.address) as client:
         await client.cluster.raise_level(8)
         with pytest.raises(CoordError, match="level 9"):
             await client.tasks.submit("q", concurrency_key="k", debounce_ms=1)
+        async with web_client(node.address) as http:
+            body = {"tasks": [{"queue": "q", "debounce_ms": 1}]}
+            assert (await refusal(http, "Tasks/Submit", body))[1] == "LEVEL_TOO_LOW"
+        assert not await client.tasks.list()
 
 
 @pytest.mark.long

@@ -1,7 +1,7 @@
 """Debounce: a new task waits for a quiet period, and supersedes those of its burst that still wait.
 
-A *burst* is the unclaimed, debounced tasks with one concurrency key, type and tenant. A task stores
-what is left of the burst's maximum wait, so its successor needs no other state."""
+A *burst* is the unclaimed, debounced tasks with one concurrency key, type, tenant and user. A task
+stores what is left of the burst's maximum wait, so its successor needs no other state."""
 
 from __future__ import annotations
 
@@ -43,10 +43,12 @@ def join_burst(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, at_most: int
 ) -> list[int]:
     """Set the delay of a new task, and return the tasks that it supersedes. The first one that is
-    due stays, or steady submits would keep sending the work to the back of a busy queue."""
+    due stays, or steady submits would keep sending the work to the back of a busy queue. A task
+    that has received a signal stays too, because the signal would be lost with it."""
     assert task.needs is not None
-    burst = queue.keyed.bursts.get(burst_name(task.type, task.needs), ())
-    older = list(islice(burst, at_most + 1))
+    user = 0 if ctx.caller is None else ctx.caller.since
+    burst = queue.keyed.bursts.get(burst_name(task.type, task.needs, user), ())
+    older = [one for one in islice(burst, at_most + 1) if not tables.tasks[one].journal_size]
     if older and tables.tasks[older[0]].ready_at_ms <= ctx.now_ms:
         del older[0]
     quiet_ms, left_ms = task.options.debounce_ms, task.options.debounce_max_wait_ms
@@ -56,7 +58,9 @@ def join_burst(
             rest_ms = max(1, old.submitted_ms + old.options.debounce_max_wait_ms - ctx.now_ms)
             left_ms = min(left_ms or rest_ms, rest_ms)
     delay_ms = min(quiet_ms, left_ms or quiet_ms)
-    task.options = task.options._replace(delay_ms=delay_ms, debounce_max_wait_ms=left_ms)
+    task.options = task.options._replace(
+        delay_ms=delay_ms, debounce_max_wait_ms=left_ms, debounce_user=user
+    )
     return older
 
 
@@ -78,11 +82,12 @@ def merged_into(tables: TaskTables, task: Task) -> str:
             break
         newer, burst = tables.tasks.get(last.cause[1]), _burst_of(last)
         if newer is None or not burst or _burst_of(newer) != burst:
-            break  # a key's strategy also cancels tasks of other types and tenants
+            break  # a key's strategy also cancels tasks of other types, tenants and users
         last = newer
     return "" if last is task else last.task_id
 
 
 def _burst_of(task: Task) -> str:
-    needs = task.needs
-    return burst_name(task.type, needs) if needs is not None and task.options.debounce_ms else ""
+    if task.needs is None or not task.options.debounce_ms:
+        return ""
+    return burst_name(task.type, task.needs, task.options.debounce_user)

@@ -31,13 +31,13 @@ class KeyedTasks:
         self.lines: Lines[tuple[str, int]] = Lines()  # see `coord.core.tasks.queues.turns`
         self.bursts: dict[str, Serials] = {}  # see `coord.core.tasks.lifecycle.debouncing`
 
-    def enter_burst(self, kind: str, needs: Needs, serial: int) -> None:
+    def enter_burst(self, kind: str, needs: Needs, user: int, serial: int) -> None:
         """Add a debounced task that has never been claimed."""
-        _add(self.bursts, burst_name(kind, needs), serial)
+        _add(self.bursts, burst_name(kind, needs, user), serial)
 
-    def leave_burst(self, kind: str, needs: Needs, serial: int) -> None:
+    def leave_burst(self, kind: str, needs: Needs, user: int, serial: int) -> None:
         """Remove such a task."""
-        _remove(self.bursts, burst_name(kind, needs), serial)
+        _remove(self.bursts, burst_name(kind, needs, user), serial)
 
     def count(self, key: str) -> int:
         """Return the number of unfinished tasks with a key."""
@@ -81,9 +81,9 @@ class KeyedTasks:
             _remove(self.running if runs else self.waiting, needs.concurrency_key, serial)
 
 
-def burst_name(kind: str, needs: Needs) -> str:
+def burst_name(kind: str, needs: Needs, user: int) -> str:
     """Return the name of a debounced task's burst. No name contains a zero byte."""
-    return "\0".join([kind, needs.fairness_key, needs.concurrency_key])
+    return "\0".join([kind, needs.fairness_key, needs.concurrency_key, str(user)])
 
 
 def _add(index: dict[str, Serials], key: str, serial: int) -> None:
