@@ -112,6 +112,8 @@ class _Endpoint:
             raise RejectedError(405, "a webhook must be a POST request")
         length = request.headers.get("content-length", "")
         self._check_size(float(length) if length.isdecimal() else 0)
+        if self._provider == "slack" and await self._is_certificate_check(request):
+            return Response()
         signed, body = SCHEMES[self._provider](request.headers), await self._read(request)
         await _compute(body, lambda: signed.verify(self._keys, body))
         event, payload = await _compute(
@@ -123,6 +125,12 @@ class _Endpoint:
         outcome = {"status": "ignored"} if action is None else await self._deliver(event, action)
         # Slack would show a body to the person who typed a command.
         return Response() if self._provider == "slack" else JSONResponse(outcome)
+
+    async def _is_certificate_check(self, request: Request) -> bool:
+        """Slack does not sign these, so they get an empty response and cause nothing."""
+        if "x-slack-signature" in request.headers:
+            return False
+        return b"&ssl_check=1&" in b"&%s&" % await self._read(request)
 
     def _check_size(self, size: float) -> None:
         if size > self._max_body_bytes:

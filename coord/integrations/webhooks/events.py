@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import parse_qsl
 
+from coord.client.serializer.surrogates import well_formed_json
 from coord.integrations.webhooks.errors import RejectedError
+from coord.integrations.webhooks.signatures import standard_header
 
 
 @dataclass(frozen=True)
@@ -27,13 +29,13 @@ class Event:
 def read_event(provider: str, headers: Mapping[str, str], body: bytes) -> tuple[Event, bytes]:
     """Return the event of a request, and its data as JSON. Raises RejectedError."""
     try:
-        payload = _json_in(provider, headers, body)
+        payload = well_formed_json(_json_in(provider, headers, body))
         data = json.loads(payload.decode())
     except (ValueError, RecursionError):
         raise RejectedError(400, "the body is not valid JSON in UTF-8") from None
     kind = _text(data, "type")
     if provider == "standard":
-        event_id = headers["webhook-id"]
+        event_id = standard_header(headers, "id")
     elif provider == "github":
         event_id = _required(headers.get("x-github-delivery"), "the header x-github-delivery")
         kind = headers.get("x-github-event", "")

@@ -37,9 +37,15 @@ class Signed(NamedTuple):
         )
 
 
+def standard_header(headers: Headers, name: str) -> str:
+    """Return a header of Standard Webhooks. Svix sends the same ones under its own name."""
+    is_svix = "svix-signature" in headers and "webhook-signature" not in headers
+    return _header(headers, f"svix-{name}" if is_svix else f"webhook-{name}")
+
+
 def _standard(headers: Headers) -> Signed:
-    prefix = f"{_header(headers, 'webhook-id')}.{_recent(_header(headers, 'webhook-timestamp'))}."
-    signatures = _tagged("v1,", _header(headers, "webhook-signature").split())
+    prefix = f"{standard_header(headers, 'id')}.{_recent(standard_header(headers, 'timestamp'))}."
+    signatures = _tagged("v1,", standard_header(headers, "signature").split())
     return Signed(prefix, signatures, lambda digest: base64.b64encode(digest).decode())
 
 

@@ -87,12 +87,25 @@ async def test_github():
         assert await received(cluster) == [["push", json.loads(BODY)]]
 
 
+async def test_the_header_names_of_svix():
+    signed = standard(BODY, SECRET, int(time.time()))
+    headers = {name.replace("webhook", "svix"): value for name, value in signed.items()}
+    async with LocalCluster() as cluster:
+        app = forwarder("standard")
+        assert (await post(app, BODY + " ", headers)).status_code == 401
+        for unsigned in {}, {"webhook-id": "another"}:
+            assert (await post(app, BODY, headers | unsigned)).status_code == 200
+        assert len(await received(cluster)) == 1
+
+
 async def test_slacks_challenge_and_commands():
     async with LocalCluster() as cluster:
         app, now = forwarder("slack"), int(time.time())
         body = '{"type": "url_verification", "challenge": "abc"}'
         assert (await post(app, body, slack(body, SECRET, now))).json() == {"challenge": "abc"}
         assert (await post(app, body, slack(body, OTHER, now))).status_code == 401
+        for value, status in ("1", 200), ("10", 401), ("1&command=%2Fask", 200):
+            assert (await post(app, f"ssl_check={value}&token=x", {})).status_code == status
         for trigger in "121":
             body = f"command=%2Fask&text=&trigger_id={trigger}"
             form = {"content-type": "application/x-www-form-urlencoded"}

@@ -124,6 +124,25 @@ async def test_without_a_leader_the_answer_is_503_before_the_provider_gives_up(c
     assert shop.seen == [1, 2]
 
 
+async def test_an_event_with_half_an_emoji_is_delivered(cluster):
+    shop = Shop()
+    app = endpoint(await shop.target(cluster, "body"))
+    await deliver(app, ["cut \ud83d", "\ude00😀", "\\ud83d\ude00", "\\\ud83d"])
+    await cluster.advance(1)
+    assert shop.seen == [["cut \ufffd", "\ufffd😀", "\\ud83d\ufffd", "\\\ufffd"]]
+
+
+async def test_a_signal_reaches_the_successor_of_a_debounced_task(cluster):
+    shop = Shop()
+    cluster.work(shop.agent)
+    listen = shop.listen.options(concurrency_key="k", debounce_ms=1_000, retention_ms=60_000)
+    first, _ = await listen.submit(), await listen.submit()
+    app = endpoint(lambda event: Signal("event", event.data, task_id=first.task_id))
+    assert [(await deliver(app, 1)).json()["status"] for _ in "12"] == ["accepted", "duplicate"]
+    await cluster.advance(5)
+    assert shop.seen == [1]
+
+
 async def test_a_refused_action_leaves_no_receipt(cluster):
     app, flows = (
         endpoint(lambda e: Signal("paid", e.data, workflow_id="w")),
