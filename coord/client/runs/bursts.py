@@ -1,58 +1,24 @@
-"""Debounced tasks: submitting them safely, and reaching the task that has replaced one. This is not
-public API."""
+"""Reaching the task that has replaced a debounced one. This is not public API."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from coord.client.cluster import GET_LEVEL
-from coord.client.context import ClientContext
 from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent
-from coord.client.tasks.task_types import LIST_TYPES
 from coord.client.transport.errors import (
     FailedPreconditionError,
     NotFoundError,
     PermissionDeniedError,
-    UnimplementedError,
 )
-from coord.client.transport.retry import Deadline
 from coord.client.types import Task, TaskState
 
 if TYPE_CHECKING:
     from coord.client.client import Client
 
 _T = TypeVar("_T")
-_LEVEL: Final = 9
 _IF_REPLACED: Final = ("TASK_FINISHED", "APPROVAL_NOT_PENDING")
-
-
-async def if_supported(
-    core: ClientContext, option: str, deadline: Deadline, write: Callable[[], Awaitable[_T]]
-) -> _T:
-    """Make a write with debounce or a receipt, unless an older leader would ignore that option."""
-    if core.known_level < _LEVEL and await _is_too_old(core, deadline):
-        raise FailedPreconditionError(
-            f"{option} needs feature level {_LEVEL}: upgrade every node, then run"
-            " `coord cluster level raise`",
-            "LEVEL_TOO_LOW",
-        )
-    reply = await write()
-    core.known_level = _LEVEL
-    return reply
-
-
-async def _is_too_old(core: ClientContext, deadline: Deadline) -> bool:
-    try:
-        with suppress(PermissionDeniedError):
-            return (await core.ask(GET_LEVEL, GET_LEVEL.request(), deadline, None)).level < _LEVEL
-        # The caller may not read the level. A node that has this method checks the level itself.
-        with suppress(PermissionDeniedError):
-            await core.ask(LIST_TYPES, LIST_TYPES.request(limit=1), deadline, None)
-    except UnimplementedError:
-        return True
-    return False
 
 
 async def latest(client: Client, task_id: str) -> Task:

@@ -19,7 +19,7 @@ from coord.client.journal_types import RunChange
 from coord.client.name_lists import name_list
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.paging import Pager
-from coord.client.runs.bursts import if_supported
+from coord.client.runs.levels import write_tasks
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks import loading, resolving
 from coord.client.tasks.approvals import TaskApprovals
@@ -582,10 +582,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
                     traces=traces,
                 )
 
-            write = partial(self._core.writer.write, SUBMIT, build, deadline)
-            if any(spec.debounce_ms for spec in specs):
-                return _submitted(await if_supported(self._core, "debounce", deadline, write))
-            return _submitted(await write())
+            return _submitted(await write_tasks(self._core, SUBMIT, build, specs, deadline))
 
         return Batcher(send, of_one=(PermissionDeniedError,))
 

@@ -20,7 +20,7 @@ from starlette.types import Receive, Scope, Send
 
 from coord.client import Client
 from coord.client.journal_types import JOURNAL_FORMAT
-from coord.client.runs.bursts import if_supported
+from coord.client.runs.levels import if_supported
 from coord.pb import auth_pb2, common_pb2, output_pb2, session_pb2, task_pb2
 from coord.security.tokens import Token, TokenKind, new_token
 from coord.web.api import idempotency
