@@ -1066,7 +1066,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TaskSpec.cache_ms": "Reuse the result of a task with the same queue, type and payload if it is at most this old, and keep a new result for this long. 0 = no caching.",
     "coord.v1.TaskSpec.deadline_ms": "The target completion time, relative to submission. It only orders queues with the `deadline` policy; use total_timeout_ms to enforce a limit.",
     "coord.v1.TaskSpec.debounce_max_wait_ms": "The longest wait of such a burst, from its first task. A stored task shows what was left when it was submitted. 0 = no limit.",
-    "coord.v1.TaskSpec.debounce_ms": "The task waits this long. A newer debounced task with the same concurrency key, type and tenant cancels it and waits in its place. 0 = no debounce.",
+    "coord.v1.TaskSpec.debounce_ms": "The task waits this long. A newer debounced task with the same concurrency key, type, tenant and user cancels it and waits in its place. 0 = no debounce.",
     "coord.v1.TaskSpec.delay_ms": "The task cannot be claimed until this much cluster time has passed.",
     "coord.v1.TaskSpec.idempotency_key": "While the key is retained, submitting it again to the same queue returns the first task. If the content differs, the whole request is rejected (IDEMPOTENCY_CONFLICT).",
     "coord.v1.TaskSpec.max_attempts": "Attempts before the task is dead. 0 = the default (3).",
