@@ -43,6 +43,7 @@ from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
 from coord import clock
 from coord.client.journal_types import OUTPUT_KEY
+from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.emitted import CHUNK_BYTES, KEPT_BYTES, Encoded, encode
 from coord.pb import output_pb2 as pb
 
@@ -157,6 +158,8 @@ class DurableOutput:
 
     def emit(self, value: Any) -> None:
         """Add a chunk. Raises what `encode` raises, and PermanentError at the size limit."""
+        if isinstance(value, str) and is_in_chat(self._held.claim):
+            value = well_formed(value)
         content = encode(value)
         with self._lock:
             if self._is_closed:

@@ -51,6 +51,33 @@ async def test_an_approval_is_answered_days_later(cluster, site):
     assert await site.answers() == [BOUGHT]
 
 
+async def test_half_an_emoji_does_not_break_a_conversation(cluster):
+    async def reply(ctx: Context, turn: Turn) -> str:
+        ctx.emit(f"{turn.text} \ud83d!")
+        ctx.emit({"title": "😀\ud83d"})
+        return "end \ude00"
+
+    site = serve(cluster, reply)
+    answer = ["cut \ufffd \ufffd!", ("output", {"title": "😀\ufffd"}), "end \ufffd"]
+    for message_id in "12":
+        assert (await site.say("cut \ud83d", message_id)).shown == answer
+    assert await site.answers() == [answer] * 2
+
+
+@pytest.mark.parametrize("text", ['[{"__proto__":1}]', '{"a":{"constructor":{"prototype":1}}}'])
+async def test_data_that_the_ai_sdk_would_reject_is_sent_as_text(cluster, text):
+    async def fetch(constructor: str):
+        return json.loads(text)
+
+    async def reply(ctx: Context, turn: Turn) -> None:
+        ctx.emit(await call_tool(ctx, fetch, constructor="a"))
+
+    site = serve(cluster, reply)
+    answer = [("fetch", {"constructor": "a"}, {"json": text}), ("output", {"json": text})]
+    assert (await site.say("hi")).shown == answer
+    assert await site.answers() == [answer]
+
+
 async def test_the_first_decision_counts(site):
     await site.say("tea")
     other_tab = await site.decided(True)

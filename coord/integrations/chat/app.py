@@ -19,6 +19,7 @@ from starlette.types import Receive, Scope, Send
 
 from agentnode.sdk.function import TaskFunction
 from coord.client import CoordError
+from coord.client.serializer.surrogates import well_formed_json
 from coord.integrations.chat.conversation import MAX_UNFINISHED, ChatError, Conversation, check_id
 from coord.integrations.chat.parts import Exchange
 from coord.integrations.chat.protocols.ag_ui import AgUi
@@ -215,7 +216,7 @@ async def _body_of(request: Request) -> bytes:
                 raise ChatError(413, f"The request exceeds {MAX_BODY_BYTES >> 20} MiB.")
     except ClientDisconnect:
         raise ChatError(400, "The request was incomplete.") from None
-    return bytes(body)
+    return well_formed_json(bytes(body))
 
 
 async def _error_response(request: Request, error: Exception) -> Response:

@@ -24,6 +24,7 @@ from coord.client import (
     TaskState,
     Workflow,
 )
+from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.approvals import APPROVAL_SIGNAL, BYTES_MARK
 from coord.client.tasks.durable_reading import stored_output
 from coord.integrations.chat.folding import Fold
@@ -187,8 +188,12 @@ class _Task(_Run):
                     follower.changed.set()
 
     async def _take(self, chunk: Any) -> None:
-        is_plain = isinstance(chunk, str | bytes)
-        if not self._admit(len(chunk) if is_plain else len(to_json(chunk)) + _DATA_CHARS):
+        if isinstance(chunk, str | bytes):
+            size = len(chunk)
+        else:
+            text = well_formed(to_json(chunk))
+            chunk, size = json.loads(text), len(text) + _DATA_CHARS
+        if not self._admit(size):
             return
         match isinstance(chunk, dict) and chunk.get(MARKER), chunk:
             case "child", {"signal": str(signal)} if self._admit(_RUN_CHARS):

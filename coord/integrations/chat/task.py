@@ -14,6 +14,7 @@ from agentnode.sdk.function import TaskFunction
 from coord.client import Client
 from coord.client.durations import Duration
 from coord.client.serializer.annotations import signature_of
+from coord.client.serializer.surrogates import well_formed
 from coord.integrations.chat.conversation import ChatError, Conversation, check_id
 from coord.integrations.chat.following import Viewer
 from coord.integrations.chat.parts import Exchange, Part, text_of
@@ -152,6 +153,7 @@ class Chat:
                 f"a chat task must return text or None, not {type(returned).__name__}: send data"
                 " with ctx.emit"
             )
+        returned = well_formed(returned or "")
         record = await ctx.step(read_answer, key="chat answer")
         if not source:
             topic = self.prefix + name

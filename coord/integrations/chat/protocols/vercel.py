@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar, Final
 
 from coord.integrations.chat.conversation import ChatError, Decision
-from coord.integrations.chat.parts import Exchange, Part
+from coord.integrations.chat.parts import Exchange, Part, to_json
 from coord.integrations.chat.protocols.base import (
     Content,
     Event,
@@ -142,7 +142,7 @@ def _status(status: str) -> Event:
 def _tool_events(old: Part | None, new: Part) -> Iterator[Event]:
     call = {"toolCallId": new.id}
     if old is None:
-        given = {"toolName": new.name, "input": new.value}
+        given = {"toolName": new.name, "input": _parsable(new.value)}
         yield {"type": "tool-input-available", **call, **given, **_ON_SERVER}
     if new.approval and new.state != "running":
         yield {"type": "tool-approval-request", "approvalId": new.approval, **call}
@@ -156,8 +156,12 @@ def _part(part: Part) -> Event:
     if part.kind == "text":
         return {"type": "text", "text": part.value, "state": "done"}
     if part.kind == "data":
-        return {"type": f"data-{part.name}", "id": part.id, "data": part.value}
-    found: Event = {"type": f"tool-{part.name}", "toolCallId": part.id, "input": part.value}
+        return {"type": f"data-{part.name}", "id": part.id, "data": _parsable(part.value)}
+    found: Event = {
+        "type": f"tool-{part.name}",
+        "toolCallId": part.id,
+        "input": _parsable(part.value),
+    }
     if part.approval and part.state != "running":
         found["approval"] = {"id": part.approval, **(_verdict(part) if part.has_ended else {})}
     return {**found, "state": _STATES[part.state], **_outcome(part), **_ON_SERVER}
@@ -172,4 +176,18 @@ def _verdict(part: Part) -> Event:
 def _outcome(part: Part) -> Event:
     if part.state == "failed":
         return {"errorText": part.output_text}
-    return {"output": part.output} if part.state == "done" else {}
+    return {"output": _parsable(part.output)} if part.state == "done" else {}
+
+
+def _parsable(value: Any) -> Any:
+    """The client rejects a stream with keys that could alter a prototype, so send those as text."""
+    left = [value]
+    while left:
+        match left.pop():
+            case {"__proto__": _} | {"constructor": {"prototype": _}}:
+                return {"json": to_json(value)}
+            case dict(found):
+                left += found.values()
+            case list(items):
+                left += items
+    return value
