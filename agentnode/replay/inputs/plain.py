@@ -29,6 +29,16 @@ _MAX_DEPTH: Final = 64
 _ITEM_BYTES: Final = 32  # so that the size limit also bounds the time for small items
 _SCALARS: Final = (date, time, timedelta, Decimal, UUID)
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
+_URL_PASSWORD: Final = re.compile(r"[\w+.-]{1,40}+://[^\s/:?#]*+:([^\s/?#]+)@")
+# Credentials usually travel as plain strings, so only the ends of their names reveal them.
+_CREDENTIALS: Final = (
+    *("password", "passwd", "passphrase", "secret", "token", "authorization", "cookie"),
+    *(
+        f"{kind}{separator}key"
+        for kind in ("api", "access", "secret", "private")
+        for separator in ("", "_", "-")
+    ),
+)
 
 
 class TooLargeError(Exception):
@@ -53,6 +63,8 @@ class _Copier:
         if self._left < 0:
             raise TooLargeError
         if kind is str:
+            if url := _URL_PASSWORD.match(value):
+                value = value[: url.start(1)] + MASK + value[url.end(1) :]
             return value if value.isascii() else _valid(value)
         if kind is int or kind is bool or value is None:
             return value
@@ -67,6 +79,7 @@ class _Copier:
                 key if type(key) is str and key.isascii() else str(self.copy(key)): self.copy(one)
                 for key, one in value.items()
             }
+            _mask_credentials(found)
         elif isinstance(value, list | tuple | deque):
             found = [self.copy(one) for one in value]
         elif isinstance(value, set | frozenset):
@@ -75,6 +88,12 @@ class _Copier:
             found = self.copy(_simpler(value))
         self._path.remove(id(value))
         return found
+
+
+def _mask_credentials(fields: dict[str, Any]) -> None:
+    for name, value in fields.items():
+        if type(value) is str and value and name.lower().endswith(_CREDENTIALS):
+            fields[name] = MASK
 
 
 def _valid(text: str) -> str:

@@ -117,6 +117,26 @@ async def test_secrets_and_values_that_are_not_data() -> None:
     assert list(rest) == [1]
 
 
+async def test_credentials_in_plain_strings() -> None:
+    def options(secret: str) -> dict[str, Any]:
+        return {
+            "api_key": secret,
+            "headers": {"Authorization": secret, "X-API-Key": secret, "Accept": "text/plain"},
+            "accounts": [{"awsSecretAccessKey": secret, "awsSessionToken": secret}],
+            "urls": [f"postgresql+asyncpg://ann:{secret}@db/shop", f"redis://:{secret}@cache"],
+            "link": "https://example.org:8443/@ann",
+            "schema": {"password": {"type": "string"}},
+            "others": {"max_tokens": "9", "fencing_token": 7, "cache_key": "a", "token": ""},
+        }
+
+    async def handler(ctx: Context) -> None:
+        given = options("hunter@2")
+        await ctx.step(ask, "Reset my password", **given)
+        assert given == options("hunter@2")
+
+    assert (await run(handler))[0] == [{"prompt": "Reset my password", **options(MASK)}]
+
+
 async def test_the_hook_gets_a_copy_and_cannot_fail_a_step() -> None:
     def redact(name: str, inputs: dict[str, Any]) -> Any:
         return {"edit": {name: inputs}, "skip": None, "wrong": 1}[inputs["prompt"].pop()]

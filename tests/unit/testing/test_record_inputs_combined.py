@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 import pytest
@@ -49,6 +50,35 @@ async def test_inputs_take_nothing_from_the_quotas_of_the_cluster(
         handle = await talk.submit(1, size)
         await handle.result()
         assert await recorded(cluster, handle.task_id) == [first]
+
+
+async def test_an_alarm_drops_inputs_and_later_ones_do_not_build_on_them() -> None:
+    growing = Agent(record_inputs=True)
+    prompts = ["".join(noise(part, 5_000) for part in range(count)) for count in (1, 2, 3)]
+
+    @growing.task()
+    async def converse(ctx: Context) -> None:
+        for prompt in prompts:
+            await ctx.step(ask, prompt)
+            await asyncio.sleep(10)  # the same attempt continues
+
+    async with checked_cluster() as cluster:
+        client, shell = cluster.client, Shell(cluster.client.endpoints)
+        for seed in range(3):
+            await client.tasks.submit("backlog", noise(seed, 250_000).encode())
+        cluster.work(growing)
+        handle = await converse.submit()
+        await cluster.advance(5)
+        await shell.run("coord quota set --disk 1MiB")
+        assert (await client.cluster.quota()).usage[1].alarm
+        await cluster.advance(10)
+        await shell.run("coord quota set --disk 1GiB")
+        await handle.result()
+        assert await recorded(cluster, handle.task_id) == [
+            {"prompt": prompts[0]},
+            "the space for inputs was used up",
+            {"prompt": prompts[2]},
+        ]
 
 
 async def test_the_state_holds_the_conversation_of_a_mailbox_agent_once() -> None:
