@@ -9,6 +9,7 @@ import pytest
 
 from coord.integrations.model_calls import prices
 from coord.integrations.model_calls.recording import describe
+from coord.integrations.model_calls.tokens import counts_of
 from coord.integrations.usage import set_price
 
 PLAIN = {"input_tokens": 1_000, "output_tokens": 100}
@@ -55,6 +56,12 @@ def micro_usd(model: str, usage: object, provider: str = "", **fields: str) -> f
             "output_token_details": {"flex_reasoning": 60},
         },
         {**PLAIN, "cache_read_tokens": 800, "output_reasoning_tokens": 60},
+        {
+            "prompt_token_count": 1_000,
+            "cached_content_token_count": 800,
+            "candidates_token_count": 40,
+            "thoughts_token_count": 60,
+        },
     ],
 )
 def test_every_format_has_the_same_price(usage: object) -> None:
@@ -71,6 +78,44 @@ def test_anthropic_counts_cached_tokens_separately() -> None:
     assert micro_usd("claude-sonnet-4-5", CLAUDE) == 300 + 210 + 750 + 1_500
     for_an_hour = {**CLAUDE, "cache_creation": {"ephemeral_1h_input_tokens": 200}}
     assert micro_usd("claude-sonnet-4-5", for_an_hour) == 300 + 210 + 1_200 + 1_500
+
+
+def test_bedrock_and_litellm_report_the_lifetime_of_a_cache() -> None:
+    bedrock = {
+        "inputTokens": 100,
+        "outputTokens": 100,
+        "cacheReadInputTokens": 700,
+        "cacheWriteInputTokens": 200,
+        "cacheDetails": [{"ttl": "1h", "inputTokens": 200}],
+    }
+    details = {"cache_creation_token_details": {"ephemeral_1h_input_tokens": 200}}
+    for usage in bedrock, {**CLAUDE, "prompt_tokens": 1_000, "prompt_tokens_details": details}:
+        assert micro_usd("claude-sonnet-4-5", usage) == 300 + 210 + 1_200 + 1_500
+
+
+def test_audio_is_not_priced_as_text() -> None:
+    realtime = {
+        **PLAIN,
+        "input_token_details": {
+            "audio_tokens": 1_000,
+            "cached_tokens": 500,
+            "cached_tokens_details": {"audio_tokens": 500},
+        },
+        "output_token_details": {"audio_tokens": 100},
+    }
+    assert micro_usd("gpt-realtime", realtime) == 16_000 + 200 + 6_400
+    parts = [{"modality": "TEXT", "token_count": 100}, {"modality": "AUDIO", "token_count": 900}]
+    usage = {"prompt_token_count": 1_000, "prompt_tokens_details": parts}
+    gemini = {"model_version": "models/gemini-2.5-flash", "usage_metadata": usage}
+    assert counts_of(usage)["input_audio_tokens"] == 900
+    assert describe(gemini, "", "")["provider"] == "google"
+
+
+def test_the_fee_of_a_gateway_is_not_the_whole_price() -> None:
+    usage = {**PLAIN, "cost": 0.01, "cost_details": {"upstream_inference_cost": 0.2}}
+    assert micro_usd("gpt-5", usage) == 10_000
+    assert micro_usd("gpt-5", {**usage, "is_byok": True}) == 210_000
+    assert micro_usd("gpt-5", {**PLAIN, "cost": 0.01, "is_byok": True}) == 2_250
 
 
 def test_the_service_tier_changes_the_price() -> None:

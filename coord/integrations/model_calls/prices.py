@@ -65,6 +65,7 @@ def list_price(
     counts: Counter[str], model: str, provider: str, tier: Mapping[str, str]
 ) -> tuple[Decimal | None, str]:
     """Return the dollars at today's list price, or None if that is unknown, and the provider."""
+    model = model.removeprefix("models/")  # Google's resource name
     seller = provider or ("litellm" if "/" in model else None)  # it reads "PROVIDER/MODEL"
     try:
         found = calc_price(Usage(**counts), model, provider_id=seller, price_context=tier)

@@ -52,7 +52,7 @@ def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
     counts, usd = counts_of(usage_in(reported)), None
     for advisor in advisors_in(usage_in(reported)):
         counts -= counts_of(advisor)
-    model = _text(reported, "model", "model_name") or requested
+    model = _text(reported, "model", "model_name", "model_version") or requested
     provider = provider or _text(reported, "provider_name", "model_provider")
     if counts:
         usd, provider = _price(
@@ -73,10 +73,8 @@ def _price(
     for model in models:
         if (usd := own_price(counts, model)) is not None:
             return usd, provider
-    # Gateways report what they have billed, and Pydantic AI what an agent's delegates have cost.
-    billed = field(usage_in(reported), "cost")
-    if isinstance(billed, str | int | float | Decimal) and 0 < float(billed) < math.inf:
-        return Decimal(str(billed)), provider
+    if billed := _billed(usage_in(reported)):
+        return billed, provider
     tier = {name: text for name in _TIER_FIELDS if (text := _text(reported, name))}
     if tier.get("service_tier") == "batch":
         tier["processing"] = "batch"
@@ -84,6 +82,21 @@ def _price(
         if (found := list_price(counts, model, provider, tier))[0] is not None:
             return found
     return None, provider
+
+
+def _billed(usage: object) -> Decimal:
+    """Return what a gateway has billed, or what Pydantic AI reports for delegates, or else 0."""
+    cost = _dollars(field(usage, "cost"))
+    if field(usage, "is_byok") is not True:
+        return cost
+    # With the customer's own provider key, OpenRouter's cost is only its fee.
+    upstream = _dollars(field(field(usage, "cost_details"), "upstream_inference_cost"))
+    return upstream and upstream + cost
+
+
+def _dollars(value: object) -> Decimal:
+    is_amount = isinstance(value, str | int | float | Decimal) and 0 < float(value) < math.inf
+    return Decimal(str(value) if is_amount else 0)
 
 
 def _text(reported: object, *names: str) -> str:

@@ -9,7 +9,10 @@ from typing import Any, Final
 
 # Anthropic counts cached input separately; the others include it.
 _CACHED_INPUT: Final = ("cache_creation_input_tokens", "cache_read_input_tokens")
-# Where OpenAI's two APIs, Anthropic and LangChain report each count. Pydantic AI uses the key.
+_BEDROCK_INPUT: Final = ("inputTokens", "cacheReadInputTokens", "cacheWriteInputTokens")
+_GEMINI_INPUT: Final = ("prompt_token_count", "tool_use_prompt_token_count")
+_GEMINI_OUTPUT: Final = ("candidates_token_count", "response_token_count", "thoughts_token_count")
+# Where the providers' clients, LiteLLM and LangChain report each count. Pydantic AI uses the key.
 _DETAILS: Final = {
     "cache_read_tokens": (
         "prompt_tokens_details.cached_tokens",
@@ -19,12 +22,16 @@ _DETAILS: Final = {
         "input_token_details.cache_read",
         "input_token_details.priority_cache_read",
         "input_token_details.flex_cache_read",
+        "input_token_details.cached_tokens",
+        "cached_content_token_count",
+        "cacheReadInputTokens",
     ),
     "cache_write_tokens": (
         "prompt_tokens_details.cache_write_tokens",
         "input_tokens_details.cache_write_tokens",
         "cache_creation_input_tokens",
         "input_token_details.cache_creation",
+        "cacheWriteInputTokens",
     ),
     "cache_write_5m_tokens": (
         "cache_creation.ephemeral_5m_input_tokens",
@@ -33,6 +40,8 @@ _DETAILS: Final = {
     "cache_write_1h_tokens": (
         "cache_creation.ephemeral_1h_input_tokens",
         "input_token_details.ephemeral_1h_input_tokens",
+        "prompt_tokens_details.cache_creation_token_details.ephemeral_1h_input_tokens",
+        "cacheDetails.1h.inputTokens",
     ),
     "output_reasoning_tokens": (
         "completion_tokens_details.reasoning_tokens",
@@ -42,14 +51,30 @@ _DETAILS: Final = {
         "output_token_details.priority_reasoning",
         "output_token_details.flex_reasoning",
         "details.reasoning_tokens",
+        "thoughts_token_count",
     ),
-    "input_audio_tokens": ("prompt_tokens_details.audio_tokens", "input_token_details.audio"),
-    "output_audio_tokens": ("completion_tokens_details.audio_tokens", "output_token_details.audio"),
-    "cache_audio_read_tokens": (),
+    "input_audio_tokens": (
+        "prompt_tokens_details.audio_tokens",
+        "input_token_details.audio",
+        "input_token_details.audio_tokens",
+        "prompt_tokens_details.AUDIO.token_count",
+    ),
+    "output_audio_tokens": (
+        "completion_tokens_details.audio_tokens",
+        "output_token_details.audio",
+        "output_token_details.audio_tokens",
+        "candidates_tokens_details.AUDIO.token_count",
+        "response_tokens_details.AUDIO.token_count",
+    ),
+    "cache_audio_read_tokens": (
+        "input_token_details.cached_tokens_details.audio_tokens",
+        "cache_tokens_details.AUDIO.token_count",
+    ),
     "input_image_tokens": ("input_tokens_details.image_tokens",),
     "output_image_tokens": (
         "completion_tokens_details.image_tokens",
         "output_tokens_details.image_tokens",
+        "candidates_tokens_details.IMAGE.token_count",
     ),
     "web_searches": ("server_tool_use.web_search_requests",),
 }
@@ -60,11 +85,19 @@ def field(value: object, name: str) -> Any:
     return value.get(name) if isinstance(value, Mapping) else getattr(value, name, None)
 
 
+def _part(value: object, name: str) -> Any:
+    """Gemini and Bedrock break a count down in a list, by modality and by lifetime."""
+    if isinstance(value, list):
+        named = (one for one in value if name in (field(one, "modality"), field(one, "ttl")))
+        return next(named, None)
+    return None if value is None else field(value, name)
+
+
 def counts_of(usage: object) -> Counter[str]:
     """Return the positive counts. `input_tokens` and `output_tokens` include all other tokens."""
 
     def at(path: str) -> Any:
-        return reduce(field, path.split("."), usage)
+        return reduce(_part, path.split("."), usage)
 
     def count(*paths: str) -> int:
         return sum(int(at(path) or 0) for path in paths)
@@ -72,6 +105,9 @@ def counts_of(usage: object) -> Counter[str]:
     # A gateway may add Anthropic's cache fields to `prompt_tokens`, which already includes them.
     read = count("prompt_tokens") or count("input_tokens", *_CACHED_INPUT)
     written = count("output_tokens") or count("completion_tokens")
+    if not (read or written):
+        read = count(*_BEDROCK_INPUT, *_GEMINI_INPUT)
+        written = count("outputTokens", *_GEMINI_OUTPUT)
     # Some providers report reasoning tokens only in the total. They are billed as output.
     counts = Counter(input_tokens=read, output_tokens=max(written, count("total_tokens") - read))
     for name, paths in _DETAILS.items():
