@@ -4,11 +4,12 @@ This is stricter than a worker, which accepts any change after the run's last co
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final, NamedTuple
 
 from agentnode.base.outcome import Done, Failed, Restarted, Unhandled
 from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.handler.registry import Registry
+from agentnode.handler.registry import Handler, Registry
 from agentnode.offline.attempt import Attempt, attempt, damaged
 from agentnode.offline.diffs import diff_of, value_in
 from agentnode.offline.leftovers import not_replayed
@@ -59,7 +60,7 @@ async def compare(registry: Registry, recording: Recording, client: Client | Non
     if any(_lacks_detail(one, made.run) for one in made.run.made):
         raise RecordingError("an older release did not keep its messages in the run history")
     try:
-        return _Comparison(recording, made).result()
+        return _Comparison(handler, recording, made).result()
     except RecordingError:
         raise
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
@@ -87,8 +88,8 @@ def name_in(entry: JournalEntry) -> str:
 
 
 class _Comparison:
-    def __init__(self, recording: Recording, made: Attempt) -> None:
-        self._recording, self._outcome = recording, made.outcome
+    def __init__(self, handler: Handler, recording: Recording, made: Attempt) -> None:
+        self._handler, self._recording, self._outcome = handler, recording, made.outcome
         self._run = run = made.run
         self._inputs = StepInputs(recording.journal)
         self._replayed = [
@@ -195,7 +196,22 @@ class _Comparison:
         if recorded == TOO_LARGE_TO_SHOW:
             raise RecordingError(f"the code replays every call, but {not_kept(f'the {what}')}")
         diff = diff_of({what: value_in(recorded)}, {what: value_in(now)})
-        return Difference(f"the code {verb} another {what}", 0, diff) if diff else None
+        if not diff or self._only_reorders_sets(recorded, now):
+            return None
+        return Difference(f"the code {verb} another {what}", 0, diff)
+
+    def _only_reorders_sets(self, recorded: bytes, now: bytes) -> bool:
+        """Each process writes a set in another order. Only the annotation reveals a set."""
+        if Counter(recorded) != Counter(now):  # reading would hide that a field was removed
+            return False
+        form = self._handler.form
+        try:
+            if isinstance(self._outcome, Restarted):
+                return form.arguments(recorded, None) == form.arguments(now, None)
+            kind = getattr(form, "result_type", None)
+            return kind is not None and bool(kind.read(recorded) == kind.read(now))
+        except Exception:  # from the application's validators or comparisons
+            return False
 
     def _ending(self) -> str:
         match self._outcome:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -15,6 +16,7 @@ from coord.history.pages import PageReader, Wanted
 from coord.history.search import LAST, find_task, find_turn, list_runs
 from coord.history.store import Store
 from coord.history.terms import Filter
+from coord.rpc.server import Driver
 from coord.testing import LocalCluster
 from tests.support import exported_app
 from tests.support.offline import checked, replayed, verdicts
@@ -497,3 +499,44 @@ async def test_a_copy_of_the_history_has_a_turn_but_does_not_take_it_for_a_run(c
         (run,) = list_runs(copy, Filter(""), 10).heads
         assert run.state == "dead"
         assert find_turn(copy, find_task(copy, "", run.serial, 0), 1, 0).body
+
+
+@pytest.mark.parametrize(("kind", "shown"), [(set, "Match"), (list, "Difference")])
+async def test_the_order_of_a_set_is_no_difference(cluster, kind, shown):
+    def tagging(*items):  # 0 and 8 collide, so a set keeps them in the order of insertion
+        async def handler(ctx: Context, name: str, tags: kind[int] | None = None) -> kind[int]:
+            await ctx.step(write, name)
+            if tags is None:
+                ctx.restart(name, kind(items))
+            return kind(items)
+
+        return handler
+
+    _, task = await started(cluster, tagging(0, 8), record_inputs=True)
+    for back in 0, 1:
+        for items, expected in ((8, 0), shown), ((8, 1), "Difference"):
+            agent = release(tagging(*items))[0]
+            assert expected in await replayed(cluster.client, agent, task.task_id, back)
+
+
+async def test_check_and_replay_before_and_after_an_upgrade(monkeypatch):
+    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    async with LocalCluster() as cluster:
+        client, new = cluster.client, release(prompt)[0]
+        old, task = await started(cluster, original, record_inputs=True)
+        assert await verdicts(client, old) == {"continue": 1}
+        assert await verdicts(client, new) == {"parked": 1}
+        assert "stops at wait" in await replayed(client, old, task.task_id)
+        async with cluster.work(old):
+            await task.signal("sent", "yes")
+            await task.result()
+        async with cluster.work(cart(str)):
+            await client.mailboxes.send("cart/ada", "tea")
+            await cluster.advance(5)
+        await cluster.advance(hours=2)
+        for level in 8, 9:
+            await client.cluster.raise_level(level)
+            assert "the recorded result" in await replayed(client, old, task.task_id)
+            assert "other arguments" in await replayed(client, new, task.task_id)
+            assert await verdicts(client, cart(str)) == {"continue": 1}
+            assert await verdicts(client, cart(int)) == {"parked": 1}
