@@ -35,6 +35,7 @@ from coord.cli.output import note, pairs
 from coord.cli.remote import Remote
 from coord.client import Client, HistoryGap, NotFoundError, RunDetails
 from coord.client.paging import PAGE_ROWS
+from coord.client.runs.turns import earlier_turns, restarts_in
 from coord.terminal.options import whole
 
 
@@ -100,9 +101,10 @@ async def export(
     opening = f'{{"name": {json.dumps(out.stem if out else "history")}, "cases": ['
     async with cli.client() as client:
         if ids:
-            runs = _named(client, ids, filters["kind"])
+            runs = _named(client, ids, filters["kind"], bool(step), cases.skipped)
         else:
             runs = _matching(client, filters, limit or AMOUNT, cases.skipped)
+        runs = _with_turns(client, runs, cases.skipped) if step else runs
         with _destination(out) as file:
             async for run in runs:
                 for case in cases.of(run):
@@ -123,9 +125,30 @@ async def export(
         cli.out.line(f"wrote {count:,} {'case' if count == 1 else 'cases'} to {out}")
 
 
-async def _named(client: Client, ids: list[str], kind: str) -> AsyncIterator[RunDetails]:
+async def _named(
+    client: Client, ids: list[str], kind: str, with_turns: bool, skipped: Counter[str]
+) -> AsyncIterator[RunDetails]:
     for one in dict.fromkeys(ids):
-        yield await client.history.get(one, kind=kind)
+        try:
+            yield await client.history.get(one, kind=kind)
+        except NotFoundError:  # a mailbox agent may never finish, but its turns do
+            leases = await client.history.attempts(one) if with_turns and kind == "task" else []
+            if not restarts_in(leases):
+                raise
+            async for turn in earlier_turns(client.history, one, leases, skipped):
+                yield turn
+
+
+async def _with_turns(
+    client: Client, runs: AsyncIterator[RunDetails], skipped: Counter[str]
+) -> AsyncIterator[RunDetails]:
+    """A run has only the steps since its last restart."""
+    async for found in runs:
+        yield found
+        has_result = found.run.state in ("completed", "restarted")
+        leases = found.attempts[:-1] if has_result else found.attempts
+        async for turn in earlier_turns(client.history, found.run.id, leases, skipped):
+            yield turn
 
 
 async def _matching(

@@ -64,6 +64,9 @@ class Cases:
             return
         # The SDK's own entries have no input either, so only a wildcard passes over them silently.
         expected = {*self._patterns, *(step_name(one) for one in chosen if one.input)}
+        place = found.run.id
+        if found.run.state == "restarted":  # each turn numbers its entries from 1
+            place += f"@{found.attempts[0].fencing_token}"
         for entry in chosen:
             given, name = inputs.of(entry.number), step_name(entry)
             if given is None:
@@ -75,7 +78,7 @@ class Cases:
                 self.skipped[_TOO_LARGE] += 1
             else:
                 yield {
-                    "name": f"{found.run.id}/{entry.number}",
+                    "name": f"{place}/{entry.number}",
                     "inputs": given.value,
                     **_outcome(entry),
                     **about,

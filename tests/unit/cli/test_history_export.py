@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ import pytest
 from agentnode import Agent, Context
 from coord.cli.exits import CommandError
 from coord.client import NotFoundError
+from coord.client.runs.turns import earlier_turns
 from coord.testing import LocalCluster
 from tests.support.history import finish
 from tests.support.pages import Page, Shell
@@ -123,3 +125,47 @@ async def test_more_runs_than_one_page() -> None:
             await handle.result()
         cases, skipped = await exported(cluster, "--step ask_model")
     assert (len(cases), len({one["name"] for one in cases}), skipped) == (1_100, 1_100, {})
+
+
+def shout(text: str) -> str:
+    return text.upper()
+
+
+async def say(cluster: LocalCluster, *texts: str) -> str:
+    agent = Agent(record_inputs=lambda _, given: None if given["text"] == "private" else given)
+
+    @agent.mailbox("chat")
+    async def turn(ctx: Context) -> None:
+        if await ctx.step(shout, await ctx.receive(returns=str)) != "BYE":
+            ctx.restart()
+
+    async with cluster.work(agent):
+        for text in texts:
+            await cluster.client.mailboxes.send("chat", text)
+        await cluster.advance(5)
+    return (await cluster.client.tasks.list())[0].task_id
+
+
+async def test_the_steps_of_every_turn_of_a_mailbox_agent() -> None:
+    async with LocalCluster() as cluster:
+        task_id = await say(cluster, "a", "private", "b")
+        early, skipped = await exported(cluster, f"{task_id} --step shout")
+        assert [one["output"] for one in early] == ["B", "A"]
+        assert skipped == {"the turn recorded no inputs, or has expired": 1}
+        await say(cluster, "bye")
+        for selection in task_id, "--type turn":
+            cases, missing = await exported(cluster, f"{selection} --step shout")
+            assert (cases[0]["output"], cases[1:], missing) == ("BYE", early, skipped)
+            assert len({one["name"] for one in cases}) == 3
+        with pytest.raises(NotFoundError):
+            await exported(cluster, "t999 --step shout")
+
+
+async def test_turns_that_end_during_an_export_displace_none() -> None:
+    async with LocalCluster() as cluster:
+        task_id, history = await say(cluster, "a", "b"), cluster.client.history
+        outcomes, skipped = [], Counter[str]()
+        async for turn in earlier_turns(history, task_id, await history.attempts(task_id), skipped):
+            outcomes += [one.outcome for one in turn.steps if one.input]
+            await say(cluster, "later")
+        assert (outcomes, skipped) == ([b'"B"', b'"A"'], {})
