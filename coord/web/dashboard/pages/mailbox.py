@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from coord.client import JournalEntry, MailboxAgent, MailboxInfo, NotFoundError, Run, RunAttempt
-from coord.client.history.costs import ModelCall, price_text
+from coord.client.history.costs import ModelCall
 from coord.client.history.window import read_turn
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL, SUBSCRIPTION, TOPIC_PREFIX
 from coord.web.dashboard import explain
@@ -26,7 +26,7 @@ from coord.web.dashboard.story.records import (
     read_entry,
     read_task,
 )
-from coord.web.dashboard.story.spending import MAX_CALLS, facts_of, summary_of
+from coord.web.dashboard.story.spending import facts_of, read_total
 from coord.web.dashboard.story.steps import note_of, steps_of
 from coord.web.dashboard.story.turns import restarts_of
 from coord.web.dashboard.visit import Visit
@@ -81,10 +81,7 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
     await asyncio.gather(*(_add_calls(visit, one.id, turns) for one in instances))
     by_id = {one.id: one for one in instances}
     await asyncio.gather(*(_add_message(visit, by_id[turn.task_id], turn) for turn in turns))
-    labels = {MAILBOX_LABEL: name}
-    report = await if_available(
-        client.history.cost(labels=labels, max_calls=MAX_CALLS, timeout_ms=BRIEFLY_MS)
-    )
+    total = await read_total(client, topic.created_unix_ms, labels={MAILBOX_LABEL: name})
     dead = dead_letter_previews(visit, topic.name, SUBSCRIPTION, _SHOWN_MESSAGES)
     return {
         "title": name,
@@ -97,8 +94,8 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
         "state_url": visit.url("task/step", id=instances[0].id, step=1) if instances else "",
         "turns": turns,
         "facts_of": facts_of,
-        "cost": price_text(report.total) if report and report.total.calls else "",
-        "cost_note": summary_of(report, topic.created_unix_ms) if report else "",
+        "cost": total.price,
+        "cost_note": total.note,
         "cost_url": visit.url("cost", by="task", label=f"{MAILBOX_LABEL}={name}"),
         "unread": await message_previews(visit, topic.name, _SHOWN_MESSAGES) if info.unread else [],
         "dead_letters": await optional(dead) or [],

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final, NamedTuple
 
-from coord.client import Client
+from coord.client import Client, CoordError, UnauthenticatedError
 from coord.client.history.costs import Cost, CostReport, ModelCall, caveats, dollars, price_text
 from coord.web.dashboard import formats
 from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
@@ -16,14 +16,35 @@ from coord.web.dashboard.story.tree import Branch
 MAX_CALLS: Final = 10_000
 
 
-async def add_calls(client: Client, root: Branch) -> CostReport | None:
-    """Give the runs and steps of a tree their calls. Return the report for the whole run, which
-    includes descendants that the tree lacks, or None if the history cannot make one."""
+class Total(NamedTuple):
+    """The cost at the top of a page. `price` is empty if there is nothing to show."""
+
+    report: CostReport | None = None
+    price: str = ""
+    note: str = ""
+
+
+async def read_total(client: Client, began_ms: int, **wanted: Any) -> Total:
+    """Add up some calls. A busy history must neither hide a run nor make it look free."""
+    try:
+        report = await client.history.cost(**wanted, max_calls=MAX_CALLS, timeout_ms=BRIEFLY_MS)
+    except UnauthenticatedError:
+        raise
+    except CoordError as error:
+        if not error.retryable:  # the cluster has no costs, or none for this user
+            return Total()
+        return Total(None, "unavailable", "The history did not answer. Reload to retry.")
+    price = price_text(report.total) if report.total.calls else ""
+    return Total(report, price, _summary_of(report, began_ms))
+
+
+async def add_calls(client: Client, root: Branch) -> Total:
+    """Give the runs and steps of a tree their calls. Return the total for the whole run, which
+    includes descendants that the tree lacks."""
     kind, history = "task" if root.task else "workflow", client.history
-    report, calls = await asyncio.gather(
-        if_available(
-            history.cost(run_id=root.id, kind=kind, max_calls=MAX_CALLS, timeout_ms=BRIEFLY_MS)
-        ),
+    began_ms = root.task.submitted_ms if root.task else root.from_ms
+    total, calls = await asyncio.gather(
+        read_total(client, began_ms, run_id=root.id, kind=kind),
         if_available(
             history.model_calls(
                 root.id, kind=kind, descendants=True, limit=MAX_CALLS, timeout_ms=BRIEFLY_MS
@@ -44,7 +65,9 @@ async def add_calls(client: Client, root: Branch) -> CostReport | None:
             if not step.is_internal and key in by_step:
                 step.calls = by_step.pop(key)
                 step.kind = "model" if step.kind == "step" else step.kind
-    return report
+    if calls is None and total.report is not None:
+        return total._replace(note=f"{total.note} · costs of steps unavailable")
+    return total
 
 
 def price_of(calls: Sequence[ModelCall]) -> str:
@@ -63,7 +86,7 @@ def price_of_run(run: Branch, report: CostReport | None) -> str:
     return f"≥ {price}" if is_partial and price.startswith("$") else price
 
 
-def summary_of(report: CostReport, began_ms: int) -> str:
+def _summary_of(report: CostReport, began_ms: int) -> str:
     """Return what a total consists of. Gaps before `began_ms` cannot have affected it."""
     total = report.total
     tokens = formats.counted(total.input_tokens + total.output_tokens, "token")

@@ -69,14 +69,15 @@ async def workflow_story(visit: Visit, run_id: str) -> Story:
 async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str]) -> Story:
     unfolded, runs = bool(visit.text("internal")), root.walk()
     url = partial(page, after=after or None, internal=1 if unfolded else None)
-    report = await spending.add_calls(visit.client, root)
+    report, cost, cost_note = await spending.add_calls(visit.client, root)
     chosen = await _choose(visit, root)
     rows = [*_Layout(visit, url, chosen, unfolded, report).rows(root, 0)]
+    if cost and not rows[0].cost and report is None:  # a workflow's page has no other total
+        rows[0] = rows[0]._replace(cost=cost)
     # The axis of a long run covers only this page, whose bars would otherwise be too short to see.
     spans = [span for row in rows for span in row.spans]
     covered = [step.span for step in root.steps] if root.is_paged else spans
     from_ms = min(span.from_ms for span in covered) if root.is_paged else root.from_ms
-    began_ms = root.task.submitted_ms if root.task else root.from_ms
     return Story(
         root,
         rows,
@@ -90,8 +91,8 @@ async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str
         ),
         first_url=url(after=None) if after else "",
         next_url=url(after=root.next_after) if root.next_after else "",
-        cost=price_text(report.total) if report and report.total.calls else "",
-        cost_note=spending.summary_of(report, began_ms) if report else "",
+        cost=cost,
+        cost_note=cost_note,
     )
 
 
