@@ -15,6 +15,7 @@ import pydantic
 
 from agentnode.base.durations import Duration, Share, to_ms
 from agentnode.errors import check_retry_ms
+from agentnode.replay.output import CHAT_LABEL
 from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
@@ -222,6 +223,8 @@ def overridden(
         raise TypeError(_SAME_KEY)
     if changes.get("debounce_ms") == 0:
         changes["debounce_max_wait_ms"] = 0
+    if "labels" in changes and CHAT_LABEL in (declared := options.get("labels") or {}):
+        changes["labels"] = {CHAT_LABEL: declared[CHAT_LABEL], **(changes["labels"] or {})}
     return {**options, **changes}
 
 

@@ -307,6 +307,12 @@ async def test_the_application_labels_a_turn(cluster, site):
     assert await cluster.client.topics.list() == []
 
 
+async def test_the_server_labels_a_turn(site):
+    turn = await shop.options(labels={"tenant": "z"}).submit("ada", "history")
+    assert await turn.result() == "history"
+    assert (await turn.info()).labels == {"tenant": "z", "coord_chat": "ada"}
+
+
 async def test_a_turn_replays_offline(cluster, site, tmp_path):
     await site.say("tea")
     task_id, path = (await site.decide(True)).events[0]["messageId"], tmp_path / "turn.json"
