@@ -41,6 +41,8 @@ class Cases:
         about = {"run": run.id, "type": run.type, "labels": dict(run.labels)}
         if self._patterns:
             yield from self._of_steps(found, about)
+        elif (run.kind, run.state) == ("task", "cancelled") and not (run.attempt or found.attempts):
+            self.skipped["the task was cancelled or superseded before it started"] += 1
         elif TOO_LARGE_TO_SHOW in (found.input, found.result):
             self.skipped[_TOO_LARGE] += 1
         else:

@@ -169,3 +169,13 @@ async def test_turns_that_end_during_an_export_displace_none() -> None:
             outcomes += [one.outcome for one in turn.steps if one.input]
             await say(cluster, "later")
         assert (outcomes, skipped) == ([b'"B"', b'"A"'], {})
+
+
+async def test_a_task_that_never_started_is_no_case() -> None:
+    async with LocalCluster() as cluster:
+        tasks, started = cluster.client.tasks, await say(cluster, "a")
+        for task_id in started, (await tasks.submit("idle")).task_id:
+            await tasks.cancel(task_id)
+        cases, skipped = await exported(cluster, "")
+        assert [one["name"] for one in cases] == [started]
+        assert skipped == {"the task was cancelled or superseded before it started": 1}
