@@ -177,7 +177,7 @@ async def until(condition: Callable[[], Awaitable[bool]]) -> None:
             await asyncio.sleep(0.05)
 
 
-async def _start_handlers(client: Client) -> dict[str, str]:
+async def start_handlers(client: Client) -> dict[str, str]:
     async def is_idle() -> bool:
         queue = await client.queues.get("work")
         return not queue.ready + queue.claimed + queue.scheduled
@@ -200,7 +200,7 @@ async def _start_handlers(client: Client) -> dict[str, str]:
     return ids
 
 
-async def _start_plain_tasks(client: Client) -> dict[str, Any]:
+async def start_plain_tasks(client: Client) -> dict[str, Any]:
     tasks, found = client.tasks, {}
     await client.limits.set("api", slots=1)
     for name in ("ready", "claimed", "completed", "cancelled", "scheduled"):
@@ -213,7 +213,7 @@ async def _start_plain_tasks(client: Client) -> dict[str, Any]:
     return {**found, "task_token": held.fencing_token}
 
 
-async def _store_data(client: Client) -> dict[str, Any]:
+async def store_data(client: Client) -> dict[str, Any]:
     topics = client.topics
     for number in range(4):
         await topics.publish("orders", number, message_id=f"m{number}")
@@ -246,11 +246,11 @@ async def record(folder: Path) -> None:
         )
         async with connect(admin.text) as client:
             with provided(lambda: client):
-                facts: dict[str, Any] = await _start_handlers(client)
+                facts: dict[str, Any] = await start_handlers(client)
         async with connect(admin.text) as client:  # a session without the worker's offer
             while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
                 await client.kv.put("filler", b"")
-            facts |= await _start_plain_tasks(client) | await _store_data(client)
+            facts |= await start_plain_tasks(client) | await store_data(client)
             states = {task.state for task in await client.tasks.list()}
             assert states == {one for one in TaskState if one > 0}, states
             await client.backups.create(folder / "backup")

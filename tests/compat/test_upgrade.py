@@ -8,21 +8,27 @@ import json
 import os
 import random
 import re
+import shutil
+import sys
+import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from importlib.metadata import version
-from itertools import product
+from itertools import pairwise, product
 from pathlib import Path
 
 import pytest
 
 from agentnode import RegistryRunner, Worker, WorkerConfig
-from coord.client import Client, PermissionDeniedError, TaskState
+from coord.client import Client, OutputChunk, PermissionDeniedError, TaskState
+from coord.client.schedules.types import due_time_in
 from coord.client.transport.errors import FailedPreconditionError
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.localcluster import LocalCluster
 from coord.security.credentials import load_credentials
+from tests.compat import in_flight, live_work
+from tests.compat import test_released_data as released
 from tests.compat.agent_tool import registry
 from tests.support.acknowledged_load import AcknowledgedLoad, losses
 from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
@@ -288,6 +294,94 @@ async def test_an_upgrade_loses_nothing(
             await raised(cluster, old)
             await works(*load)
         assert await versions(cluster.endpoints[0]) == [version("coord-store")] * size
+
+
+@asynccontextmanager
+async def live_program(old: Build, nodes: str) -> AsyncIterator[released.Facts]:
+    """Run `live_work.py` with the release. It makes its own checks after the block."""
+    folder = old.root / "tests/compat"
+    folder.mkdir(exist_ok=True)
+    for module in (in_flight, live_work):
+        shutil.copy(module.__file__, folder)
+    process = await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-c",
+        "import sys; sys.stdout = sys.stderr;"  # its workers log to standard output
+        f"from tests.compat.live_work import *; asyncio.run(main({nodes!r}))",
+        env={**os.environ, **old.variables},
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+    )
+    try:
+        facts = await process.stdout.readline()
+        assert facts, "the program of the release failed: see its standard error"
+        yield json.loads(facts)
+        await asyncio.wait_for(process.communicate(b"\n"), 120)
+        assert process.returncode == 0
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+
+
+async def finish_parked_runs(client: Client, speech: str) -> None:
+    """Finish what `live_work.py` has left, with today's worker."""
+    (deployment,) = await client.deployments.list()
+    assert (deployment.version, deployment.share, deployment.tasks) == ("v1", 100, 3)
+    for task in await client.tasks.list("live", [TaskState.SUSPENDED]):
+        await client.tasks.signal(task.task_id, "continue")
+    await client.workflows.signal("invoice", "paid", 12)
+    async with live_work.working(client), asyncio.timeout(60):
+        output = [one async for one in client.tasks.stream(speech)]
+        assert (await client.workflows.wait("loop", wait_ms=60_000)).result == b'"a!!!"'
+        assert (await client.workflows.wait("invoice", wait_ms=60_000)).result == b"12"
+        await eventually(lambda: "closed" in in_flight.paid, 60, "the exit handler")
+    assert [one.value for one in output if isinstance(one, OutputChunk)] == ["before", "after"]
+    assert (await client.topics.publish("speeches", "next")).offset == 2
+
+
+async def check_every_tick_ran_once(client: Client) -> None:
+    now_ms = time.time_ns() // 10**6
+
+    async def has_caught_up() -> bool:
+        return (await client.schedules.get("ticks")).last_due_unix_ms >= now_ms
+
+    await in_flight.until(has_caught_up)
+    ticks = await client.tasks.list("ticks", limit=1_000)
+    due = sorted(due_time_in(task.spec.labels) for task in ticks)
+    assert {(later - earlier).total_seconds() for earlier, later in pairwise(due)} == {1}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("raise_level", [True, False])
+async def test_work_of_every_kind_survives_a_rolling_upgrade(
+    start: Start, releases: dict[str, Build], raise_level: bool
+) -> None:
+    old = releases[RELEASES["0.3.0"]]
+    nodes = start(old, True, 3)
+    addresses = endpoints(nodes.cluster)
+    in_flight.paid.clear()
+    async with Client(addresses, timeout_ms=60_000) as client, under_load(nodes) as load:
+        async with live_program(old, addresses) as facts:
+            await roll(nodes, old, "0.3.0", load)
+            if raise_level:
+                await raised(nodes.cluster, old)
+            await released.check_stored_data(client, facts)
+            await released.check_holders_continue(client, facts)
+        await check_every_tick_ran_once(client)
+        async with Client(addresses) as worker:
+            await finish_parked_runs(worker, facts["speech"])
+        await client.workflows.resume("paused")
+        await client.auth.put_user("eve", ["admin"])  # the starter of a workflow cannot approve it
+        token = (await client.auth.create_token("eve")).text
+        credentials = replace(load_credentials(os.environ["COORD_CREDENTIALS"]), token=token)
+        async with Client(addresses, credentials=credentials) as eve:
+            for name in ("running", "paused"):
+                await eve.workflows.decide(name, "editor", approve=True)
+        await released.finish_plain_work(client, facts)
+        async with in_flight.working(client):
+            await released.finish_handlers(client, facts)
+    assert in_flight.paid == ["refunded", "closed"], "no step or effect has run again"
 
 
 @pytest.mark.long
