@@ -77,11 +77,11 @@ def extensions() -> list[Extension]:
     shutil.rmtree(COPY, ignore_errors=True)
     shutil.copytree("coord", COPY / "coord", ignore=shutil.ignore_patterns("*.so", "__pycache__"))
     paths = sorted(path for path in (COPY / CORE).rglob("*.py") if path.name != "__init__.py")
-    paths += [COPY / "coord" / "codec" / f"{name}.py" for name in CODEC]
+    paths += [COPY / "coord" / "node" / "codec" / f"{name}.py" for name in CODEC]
     for path in paths:
         source = path.read_text(encoding="utf-8")
         # mypyc supports only the standard data classes and named tuples.
-        source = re.sub(r"(?m)^from coord\.records import .*", STANDARD_IMPORTS, source)
+        source = re.sub(r"(?m)^from coord\.common\.records import .*", STANDARD_IMPORTS, source)
         path.write_text(with_constructors(source), encoding="utf-8")
     # The packages that other modules need are not installed while this is built.
     sources = ["--follow-imports=silent", *map(str, paths)]

@@ -14,9 +14,9 @@ else:
         """Import all public names together, so that no later use stalls an event loop."""
         from contextlib import nullcontext
 
+        from coord.common.terminal.imports import collector_paused
         from coord.embedded.finder import quick_imports
         from coord.embedded.spawning import preload_for_script
-        from coord.terminal.imports import collector_paused
 
         if "__all__" in globals():
             return
@@ -25,13 +25,13 @@ else:
             import agentnode.exports as public
 
             if not starts_store:  # see `agentnode.base.logs`
-                import coord.escapes.logs  # noqa: F401
+                import coord.common.escapes.logs  # noqa: F401
         for name in (*public.__all__, "__all__"):
             globals().setdefault(name, getattr(public, name))
 
     def __getattr__(name: str) -> object:
         """Load the SDK on first use. Helper processes import this package without needing it."""
-        from coord.moved import former_names
+        from coord.common.moved import former_names
 
         if name == "__all__" or not name.startswith("_"):
             _load()

@@ -53,11 +53,11 @@ from agentnode.runners.loop import new_loop
 from agentnode.runners.process_pool import IsolatingRunner
 from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import endpoints_of
-from coord.durations import parse_ms
+from coord.common.durations import parse_ms
+from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.options import version_of
+from coord.common.terminal.systems import is_posix, needs_posix
 from coord.security.credentials import TOKEN_VARIABLE, Origin
-from coord.terminal.interrupts import take_interrupts
-from coord.terminal.options import version_of
-from coord.terminal.systems import is_posix, needs_posix
 
 app = typer.Typer(
     name="agentnode",

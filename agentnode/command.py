@@ -9,8 +9,8 @@ from importlib import import_module
 from itertools import pairwise
 from pathlib import PurePath
 
-from coord.node.grpc_io import disable_fork_support, poll_in_place
-from coord.terminal.imports import without_collections
+from coord.common.grpc_io import disable_fork_support, poll_in_place
+from coord.common.terminal.imports import without_collections
 
 _PRELOADED = {
     "agentnode.runners.process_main": "agentnode.exports",

@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Any, TypeVar
 
 from agentnode.base.durations import to_ms
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 # The longest that an event loop with other tasks on it may be silent: so many leases, and at least
 # so long.

@@ -1,6 +1,6 @@
 """The entry point of `python -m chaos`."""
 
-from coord.terminal.imports import without_collections
+from coord.common.terminal.imports import without_collections
 
 with without_collections():
     from chaos.cli import main

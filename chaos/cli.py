@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from chaos.commands import check, matrix, restore, run, selftest, sim
-from coord.terminal.entry import (
+from coord.common.terminal.entry import (
     INTERRUPTED,
     USAGE,
     WrongUsageError,
@@ -19,11 +19,11 @@ from coord.terminal.entry import (
     leave_a_broken_pipe,
     run_app,
 )
-from coord.terminal.help import PlainGroup
-from coord.terminal.interrupts import take_interrupts
-from coord.terminal.options import version_of
-from coord.terminal.systems import is_posix, needs_posix
-from coord.terminal.text import gist, os_reason
+from coord.common.terminal.help import PlainGroup
+from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.options import version_of
+from coord.common.terminal.systems import is_posix, needs_posix
+from coord.common.terminal.text import gist, os_reason
 
 HARNESS_FAILED = 2
 

@@ -2,7 +2,7 @@
 
 import sys
 
-from coord.moved import MovedModules
+from coord.common.moved import MovedModules
 
 # It goes first: the path finder would load `coord.rpc.gen.task_pb2` as a second copy.
 sys.meta_path.insert(0, MovedModules())

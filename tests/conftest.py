@@ -12,8 +12,8 @@ import pytest
 import structlog
 from hypothesis import Phase, settings
 
-from coord.runtime.gc import building
-from coord.terminal.interrupts import take_interrupts
+from coord.common.terminal.interrupts import take_interrupts
+from coord.node.runtime.gc import building
 
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE", "COORD_DIR"):

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import field
 
 from coord.client import Rate
+from coord.common.records import dataclass
 from coord.pb.task_type_pb2 import TaskType
-from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

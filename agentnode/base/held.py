@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.spending import Spending
 from agentnode.errors import TaskCancelledError
-from coord import clock
-from coord.records import dataclass
+from coord.common import clock
+from coord.common.records import dataclass
 
 if TYPE_CHECKING:
-    from coord.tracing.spans import Span
+    from coord.common.tracing.spans import Span
 
 _MAX_MARGIN_S = 1.0
 

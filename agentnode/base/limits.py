@@ -14,7 +14,7 @@ from typing import Final
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import CoordError, LimitsApi, is_worth_repeating
 from agentnode.errors import Overloaded, ServiceFault, TaskCancelledError
-from coord import clock
+from coord.common import clock
 
 # The cluster answers after this time at the latest, so that a thread that waits notices a
 # cancellation.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from functools import partialmethod
 from typing import Any, TextIO, cast
 
-from coord.escapes import escape_text
+from coord.common.escapes import escape_text
 
 FORMATS = ("console", "json")
 LEVELS = ("debug", "info", "warning", "error")
@@ -121,7 +121,7 @@ def escape_by_default() -> None:
         return
     import structlog
 
-    from coord.escapes.logs import ConsoleLines
+    from coord.common.escapes.logs import ConsoleLines
 
     processors = structlog.get_config()["processors"]
     if not structlog.is_configured() and not isinstance(processors[-1], ConsoleLines):
@@ -132,7 +132,7 @@ def configure(log_format: str = "console", level: str = "info") -> None:
     """Set up structlog for this process."""
     import structlog
 
-    from coord.escapes.logs import ConsoleLines
+    from coord.common.escapes.logs import ConsoleLines
 
     _settings[:] = [log_format, level]
     if logging.lastResort is not None:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from coord.durations import backoff
+from coord.common.durations import backoff
 
 FIRST_REMINDER_S: Final = 10.0
 LONGEST_S: Final = 600.0

@@ -19,8 +19,8 @@ from agentnode.errors import (
     TaskCancelledError,
     TaskSuspended,
 )
+from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import Commit
-from coord.records import dataclass
 
 # The store accepts 16 KiB, but people have to read the error.
 MAX_ERROR_BYTES = 8_192

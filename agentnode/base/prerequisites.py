@@ -15,8 +15,8 @@ from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.version import running_version
 from coord.client import LimitBudget, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
+from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import WorkflowDefinition
-from coord.records import dataclass
 
 T = TypeVar("T")
 

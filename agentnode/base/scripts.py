@@ -12,7 +12,7 @@ from pathlib import PurePath
 from types import FunctionType
 from typing import Any, Final
 
-from coord.moved import current_path
+from coord.common.moved import current_path
 
 _MAIN: Final = ("__main__", "__mp_main__")
 

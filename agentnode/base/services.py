@@ -22,7 +22,7 @@ from agentnode.base.ports import (
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.errors import TaskCancelledError
 from coord.client import Client
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 _T = TypeVar("_T")
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
-from coord import clock
+from coord.common import clock
 
 _INTERVAL_S: Final = 600
 _MAX_SUBJECTS: Final = 1_000

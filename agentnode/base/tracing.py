@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, Final
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import ClaimedTask
-from coord.tracing.active import active_tracer
-from coord.tracing.conventions import messaging, model_call
-from coord.tracing.export import ExportError, export_from_environment
+from coord.common.tracing.active import active_tracer
+from coord.common.tracing.conventions import messaging, model_call
+from coord.common.tracing.export import ExportError, export_from_environment
 
 if TYPE_CHECKING:
-    from coord.tracing.spans import Span, Tracer
+    from coord.common.tracing.spans import Span, Tracer
 
 # By the event that the worker logs. Any other event means that the lease was lost.
 _OUTCOMES: Final = {

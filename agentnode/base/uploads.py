@@ -10,7 +10,7 @@ from typing import Any
 from agentnode.base.held import HeldTask
 from agentnode.base.quota import is_cluster_full, when_room
 from coord.client import Client, CoordError, DefiniteError
-from coord.pointers import MAX_INLINE_BYTES
+from coord.common.pointers import MAX_INLINE_BYTES
 
 
 @asynccontextmanager

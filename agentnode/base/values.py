@@ -15,7 +15,7 @@ from agentnode.errors import PermanentError
 from coord.client.blobs.large_values import too_large
 from coord.client.serializer.plain import no_constant, plain_json
 from coord.client.serializer.typed import UNUSABLE, ValueType, write_by_class
-from coord.pointers import MAX_VALUE_BYTES
+from coord.common.pointers import MAX_VALUE_BYTES
 
 __all__ = [
     "MAX_RESULT_BYTES",

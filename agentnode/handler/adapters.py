@@ -19,8 +19,8 @@ from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC041
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.inputs.observed import begin_observed
 from agentnode.replay.scope import current_step
-from coord import clock
 from coord.client.journal_types import split_key
+from coord.common import clock
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:

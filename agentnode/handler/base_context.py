@@ -30,10 +30,10 @@ from agentnode.replay.changes.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
-from coord import clock
 from coord.client import Fence
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.schedules.types import SCHEDULE_LABEL, due_time_in
+from coord.common import clock
 from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576

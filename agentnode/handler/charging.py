@@ -28,7 +28,7 @@ from agentnode.base.ports import (
     is_worth_repeating,
 )
 from agentnode.base.services import ContextServices
-from coord import clock
+from coord.common import clock
 
 _DELAY_S: Final = 1.0
 _CALL_DELAY_S: Final = 0.01  # most steps end by then, and their journal write carries the call

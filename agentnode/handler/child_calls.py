@@ -33,7 +33,7 @@ from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
 from coord.client import Client, CoordError, DeadlineError, NotFoundError, Parent, TaskFailedError
-from coord.tracing.baggage import with_baggage
+from coord.common.tracing.baggage import with_baggage
 
 R = TypeVar("R")
 

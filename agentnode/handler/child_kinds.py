@@ -23,7 +23,7 @@ from coord.client import (
 )
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.workflows import Workflows
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
 

@@ -29,8 +29,8 @@ from coord.client.journal_types import HINT_MARK
 from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.topics import Topics
+from coord.common.records import dataclass
 from coord.pb import topic_pb2 as pb
-from coord.records import dataclass
 
 # What one turn records at most. The cluster does not count it toward the journal's usual limits.
 _MAX_ENTRIES: Final = 19_000

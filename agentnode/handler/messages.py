@@ -60,8 +60,8 @@ from coord.client.mailboxes.types import (
     request_failure,
     request_id_in,
 )
-from coord.records import dataclass
-from coord.tracing.baggage import BAGGAGE_HEADER
+from coord.common.records import dataclass
+from coord.common.tracing.baggage import BAGGAGE_HEADER
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from agentnode.errors import PermanentError, TaskRestarting
 from agentnode.handler.context import ContextServices
 from agentnode.replay.scope import current_step
 from coord.client import CoordError, Parent
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 CHILDREN_LEVEL: Final = 8
 _LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})

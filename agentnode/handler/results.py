@@ -26,7 +26,7 @@ from agentnode.base.values import ValueType
 from agentnode.handler.workflow_input import Given
 from coord.client import Delivery, LockGrant, NewMessage
 from coord.client.serializer.schemas import VIEW
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.workflow.arguments import json_list
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from agentnode.base.ports import ClaimedTask, FlowsApi
 from agentnode.base.services import ContextServices
 from agentnode.errors import PermanentError
 from coord.client import PayloadForm
+from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import Argument, NodeInput
-from coord.records import dataclass
 from coord.workflow.arguments import field_of, grouped, joined, json_list
 
 _PAGE: Final = 1_000

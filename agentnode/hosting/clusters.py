@@ -8,9 +8,9 @@ from importlib import import_module
 from typing import NamedTuple
 
 from coord.client import Client
+from coord.client.embedded_store import is_cluster_configured, use_store
 from coord.client.transport.access import reach
 from coord.client.transport.stand_in import Target, stand_in
-from coord.embedded.store import is_cluster_configured, use_store
 from coord.security.credentials import NO_CREDENTIALS, origin_of
 
 

@@ -29,9 +29,9 @@ from agentnode.hosting.threads import DaemonExecutor
 from agentnode.sdk.connections import Connections, start_test_worker
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
+from coord.common.terminal.applications import is_importing_application
+from coord.common.terminal.systems import is_posix, needs_posix
 from coord.embedded.directory import directory_of
-from coord.terminal.applications import is_importing_application
-from coord.terminal.systems import is_posix, needs_posix
 
 _COROUTINE_SLOTS: Final = 100
 _THREAD_SLOTS: Final = 8

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from agentnode.base.logs import Unbreakable, escape_by_default, postponing
-from coord.escapes import escape_text
+from coord.common.escapes import escape_text
 
 if TYPE_CHECKING:
     from structlog.typing import EventDict
@@ -48,7 +48,7 @@ def notify(text: str) -> None:
 def _redirect(logger: object, method: str, event: EventDict) -> EventDict:
     import structlog
 
-    from coord.escapes.logs import ConsoleLines
+    from coord.common.escapes.logs import ConsoleLines
 
     if structlog.is_configured() or _calling_package() not in ("agentnode", "coord"):
         return event

@@ -31,7 +31,7 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.client.transport.stand_in import stand_in
-from coord.terminal.text import duration
+from coord.common.terminal.text import duration
 
 _FRESH_RESULT_MS: Final = 600_000
 

@@ -19,10 +19,10 @@ from agentnode.replay.changes.dry_run import DryRun
 from agentnode.replay.inputs.capture import input_of
 from agentnode.runners.in_process import check_input, run_handler
 from agentnode.sdk.local import local_services
-from coord import clock
 from coord.client import Client, Credentials
 from coord.client.runs.recordings import Recording, RecordingError
 from coord.client.transport.read_only import on_refused_write
+from coord.common import clock
 
 _EVER_MS: Final = 366 * 86_400_000
 _WRITES: Final = "the handler writes to the cluster outside a step, which a replay refuses"

@@ -35,8 +35,8 @@ from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import new_loop
 from coord.client.transport.endpoints import endpoints_of
 from coord.client.transport.read_only import refusing_writes
-from coord.durations import parse_ms
-from coord.escapes import json_text
+from coord.common.durations import parse_ms
+from coord.common.escapes import json_text
 
 if TYPE_CHECKING:
     from agentnode.offline.commands import Answer

@@ -12,12 +12,12 @@ from agentnode.handler.registry import Registry
 from agentnode.offline import text
 from agentnode.offline.check import Check
 from agentnode.offline.compare import compare
-from coord import clock
 from coord.client import Client
 from coord.client.runs.recordings import Recording, RecordingError, read_recording
 from coord.client.transport.endpoints import VARIABLE
-from coord.terminal.progress import progress_bar
-from coord.terminal.text import os_reason
+from coord.common import clock
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import os_reason
 
 _PROGRESS_LINE_S: Final = 5.0
 

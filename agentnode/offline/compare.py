@@ -21,7 +21,7 @@ from agentnode.replay.slots import address_in
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.recordings import Recording, RecordingError, not_kept
-from coord.pointers import TOO_LARGE_TO_SHOW
+from coord.common.pointers import TOO_LARGE_TO_SHOW
 
 _DROP_HINT: Final = "drop;"
 

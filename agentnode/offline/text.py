@@ -14,8 +14,8 @@ from agentnode.offline.compare import Replayed, name_in
 from agentnode.offline.preview import Verdict
 from coord.client.journal_types import summary_of
 from coord.client.runs.recordings import Recording
-from coord.escapes import escape_line
-from coord.terminal.text import counted
+from coord.common.escapes import escape_line
+from coord.common.terminal.text import counted
 
 _SHOWN_CALLS: Final = 30
 _SHOWN_IDS: Final = 5

@@ -25,7 +25,7 @@ from agentnode.worker.startup import open_session
 from agentnode.worker.worker import Worker
 from coord.client import Client
 from coord.client.transport.endpoints import VARIABLE
-from coord.tracing.export import flush
+from coord.common.tracing.export import flush
 
 EXIT_RESTART = 75  # as EX_TEMPFAIL: a supervisor starts it again
 _PARENT_CHECK_S = 1.0

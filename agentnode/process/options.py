@@ -9,9 +9,9 @@ from typing import Annotated, NoReturn
 import typer
 
 from agentnode.base.exit_status import REASON_FILE_VARIABLE
+from coord.client.embedded_store import StoreError, store_for_command
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
-from coord.embedded.store import StoreError, store_for_command
-from coord.escapes import escape_text
+from coord.common.escapes import escape_text
 from coord.security.credentials import CredentialsError, Origin, origin_of
 
 EXIT_REFUSED = 1

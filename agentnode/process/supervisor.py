@@ -18,7 +18,7 @@ import structlog
 
 from agentnode.base.exit_status import how_it_ended
 from agentnode.base.process_groups import new_file, variables_for
-from coord.durations import backoff
+from coord.common.durations import backoff
 
 EXIT_OK = 0
 EXIT_USAGE = 2

@@ -21,7 +21,7 @@ from agentnode.replay.calls import wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
 from agentnode.replay.run import Run
-from coord import clock
+from coord.common import clock
 
 # Replays depend on these, so they must not change.
 MAX_MESSAGES: Final = 1_000

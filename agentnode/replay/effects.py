@@ -20,7 +20,7 @@ from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Journal, Written, is_without_journal
 from agentnode.replay.outcomes import stored
 from agentnode.replay.slots import Note, Slot
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 Write = Callable[[JournalWrite], Awaitable[Written]]
 

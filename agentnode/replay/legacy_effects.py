@@ -15,7 +15,7 @@ from typing import Any
 
 from agentnode.base.ports import KvApi
 from agentnode.errors import TaskCancelledError, UnfinishedSideEffectError
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 _PREFIX = "agentnode/effects/"
 _MAX_NAME_BYTES = 1_024

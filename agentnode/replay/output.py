@@ -41,10 +41,10 @@ from agentnode.replay.hints import digest
 from agentnode.replay.journal import insist
 from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
-from coord import clock
 from coord.client.journal_types import OUTPUT_KEY
 from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.emitted import CHUNK_BYTES, KEPT_BYTES, Encoded, encode
+from coord.common import clock
 from coord.pb import output_pb2 as pb
 
 MAX_OUTPUT_BYTES: Final = 8 * 1024 * 1024

@@ -55,8 +55,8 @@ from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
-from coord import clock
 from coord.client.journal_types import JournalCall, is_discarded, split_key
+from coord.common import clock
 
 _NO_HINTS: Final = Hints()
 

@@ -11,7 +11,7 @@ from agentnode.base.tracing import call_span
 from agentnode.replay.calls import Call
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.slots import Slot
-from coord import clock
+from coord.common import clock
 
 
 class _Output(Protocol):

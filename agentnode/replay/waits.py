@@ -27,10 +27,10 @@ from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.slots import Note, Recorded, Slot
-from coord import clock
 from coord.client.journal_types import JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import MAILBOX_SIGNAL
+from coord.common import clock
 
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16

@@ -16,7 +16,7 @@ from agentnode.base.scripts import note_applications
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
-from coord.terminal.applications import importing_application
+from coord.common.terminal.applications import importing_application
 
 _FRAMES_LOOKED_AT = 64
 _USUAL_NAMES = ("agent", "registry")

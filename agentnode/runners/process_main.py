@@ -42,9 +42,9 @@ from agentnode.runners.process_client import MAX_LINE_BYTES, PULSE_S
 from agentnode.runners.quarantine import is_suspect
 from coord.client import Client
 from coord.client.tasks.emitting import Emitter
+from coord.common.tracing.export import flush
 from coord.pb.output_pb2 import EmitItem
 from coord.pb.task_pb2 import ItemResult
-from coord.tracing.export import flush
 
 _EXIT_ORPHANED = 70
 _FLUSH_S = 5.0

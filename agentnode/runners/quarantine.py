@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar
 
 from agentnode.base.ports import ClaimedTask
-from coord import clock
+from coord.common import clock
 
 POOL_SIZE: Final = 4
 # While long tasks occupy the pool, it grows by one process in each STALL_S. The maximum suffices to

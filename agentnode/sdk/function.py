@@ -28,7 +28,7 @@ from agentnode.sdk.subscriptions import MessageTasks
 from coord.client import Client, PayloadForm, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import spec_message, submit_groups
 from coord.client.transport.errors import DefiniteError, InvalidArgumentError, NotFoundError
-from coord.pointers import MAX_INLINE_BYTES
+from coord.common.pointers import MAX_INLINE_BYTES
 from coord.workflow.expressions import Field, Item, Items, Placeholder
 
 P = ParamSpec("P")

@@ -23,7 +23,7 @@ from coord.client.runs.bursts import call_latest, cancel_latest, latest, stream_
 from coord.client.tasks.convert import result_of
 from coord.client.tasks.waiting import ends_of_bursts
 from coord.client.transport.retry import end_of_wait
-from coord.terminal.progress import progress_bar
+from coord.common.terminal.progress import progress_bar
 
 R = TypeVar("R")
 H = TypeVar("H", bound="Handle[Any] | ChildHandle[Any]")

@@ -7,7 +7,7 @@ from typing import Any
 from uuid import UUID
 
 from coord.client.serializer.annotations import signature_of
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.workflow.expressions import Placeholder
 
 

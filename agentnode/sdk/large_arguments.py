@@ -9,7 +9,7 @@ from agentnode.base.uploads import uploaded
 from agentnode.handler.parenthood import held_by_handler
 from coord.client import Client, InvalidArgumentError, SubmittedTask, TaskSpec
 from coord.client.blobs.large_values import too_large
-from coord.pointers import MAX_INLINE_BYTES, MAX_VALUE_BYTES
+from coord.common.pointers import MAX_INLINE_BYTES, MAX_VALUE_BYTES
 
 
 async def submit_in_batches(

@@ -25,10 +25,10 @@ from agentnode.handler.context import AsyncTaskContext, ContextServices, TaskCon
 from agentnode.handler.workflow_input import Page
 from agentnode.replay.calls import wait_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions, duration_of, event_of
-from coord import clock
 from coord.client import Client
 from coord.client.journal_types import split_key
 from coord.client.tasks.emitted import encode
+from coord.common import clock
 from coord.pb.workflow_pb2 import WorkflowPart
 
 _T = TypeVar("_T")

@@ -26,7 +26,7 @@ from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
-from coord.task_options.table import OPTIONS
+from coord.common.task_options.table import OPTIONS
 from coord.workflow.builder import HasOptions, Mappable, NodeBuilder
 from coord.workflow.describing import task_data
 from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder, path_of

@@ -20,8 +20,8 @@ from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
 from coord.client.tasks.needs import strategy_of
-from coord.records import dataclass
-from coord.task_options.table import OPTIONS
+from coord.common.records import dataclass
+from coord.common.task_options.table import OPTIONS
 from coord.workflow.expressions import Placeholder
 
 _NOT_HERE: Final = {

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager, suppress
 
 from coord.client import CoordError, NodeState, Workflow
-from coord.terminal.progress import progress_bar
+from coord.common.terminal.progress import progress_bar
 
 _UNFINISHED = (NodeState.BLOCKED, NodeState.OPEN)
 

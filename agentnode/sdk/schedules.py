@@ -106,7 +106,7 @@ async def _check_name_is_free(client: Client, name: str, queue: str) -> None:
 
 def _check(cron: object, options: ScheduleOptions) -> None:
     """Report mistakes when the module is imported, rather than when a worker connects."""
-    from coord.cron import check_cron  # most agents have no schedule
+    from coord.common.cron import check_cron  # most agents have no schedule
 
     if not isinstance(cron, str):
         raise TypeError(

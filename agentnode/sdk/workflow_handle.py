@@ -29,7 +29,7 @@ from coord.client import (
 from coord.client.workflows.definitions import AnyDefinition
 from coord.client.workflows.ending import check_handlers_finished
 from coord.client.workflows.workflows import Workflows
-from coord.escapes import escape_text
+from coord.common.escapes import escape_text
 from coord.workflow.problems import did_you_mean
 
 R = TypeVar("R")

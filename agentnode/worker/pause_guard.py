@@ -17,10 +17,10 @@ from typing import Final
 from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.worker.debuggers import UntracedThread, is_at_breakpoint
 from agentnode.worker.worker import Worker
-from coord import clock
 from coord.client import Client, CoordError, LockGrant, TaskState
 from coord.client.primitives.methods import REFRESH
 from coord.client.tasks.methods import HEARTBEAT
+from coord.common import clock
 from coord.pb import lock_pb2, task_pb2
 
 Key = tuple[str, int]

@@ -41,10 +41,10 @@ from agentnode.base.prerequisites import Client, with_prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
 from coord.client.journal_types import CHANGED_REASON
-from coord.durations import backoff
+from coord.common.durations import backoff
+from coord.common.pointers import MAX_INLINE_BYTES
+from coord.common.records import dataclass
 from coord.pb.task_pb2 import Restart
-from coord.pointers import MAX_INLINE_BYTES
-from coord.records import dataclass
 
 _BACKOFF_FIRST_S = 0.05
 _BACKOFF_MAX_S = 2.0

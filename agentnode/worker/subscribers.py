@@ -18,7 +18,6 @@ from agentnode.base.prerequisites import limits_defined
 from agentnode.base.uploads import uploaded
 from agentnode.base.version import running_version
 from agentnode.handler.registry import Subscriber
-from coord import clock
 from coord.client import (
     Client,
     Delivery,
@@ -28,8 +27,9 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
-from coord.durations import backoff
-from coord.pointers import MAX_INLINE_BYTES
+from coord.common import clock
+from coord.common.durations import backoff
+from coord.common.pointers import MAX_INLINE_BYTES
 
 _BATCH: Final = 100
 _ACK_WAIT_MS: Final = 10_000

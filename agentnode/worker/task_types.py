@@ -23,8 +23,8 @@ from agentnode.handler.registry import Handler, Registry
 from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
 from coord.client.tasks.task_types import declare_types
+from coord.common.records import dataclass
 from coord.pb import task_type_pb2 as pb
-from coord.records import dataclass
 
 _RETRY_S: Final = 0.5
 _OLD_CLUSTER_S: Final = 5.0

@@ -54,10 +54,10 @@ from agentnode.worker.settlement import Ending, Settlement
 from agentnode.worker.startup import RETRY_S, keeps_waiting
 from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
-from coord import clock
 from coord.client import Client
 from coord.client.deployment_types import AppVersion
-from coord.tracing.active import active_tracer
+from coord.common import clock
+from coord.common.tracing.active import active_tracer
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0

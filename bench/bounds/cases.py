@@ -11,13 +11,13 @@ from typing import Any
 
 from bench.bounds import identity, workflows
 from bench.bounds.world import HOUR_MS, World, key
-from coord.codec.auth import AuthKind
-from coord.codec.kv import KvKind
-from coord.codec.row import Kind
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.tasks.journal import JournalKind
-from coord.codec.workflows.commands import WorkflowKind
 from coord.core.base.limits import LIMITS
+from coord.node.codec.auth import AuthKind
+from coord.node.codec.kv import KvKind
+from coord.node.codec.row import Kind
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.tasks.journal import JournalKind
+from coord.node.codec.workflows.commands import WorkflowKind
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import journal_pb2, task_pb2
 

@@ -8,12 +8,12 @@ from typing import Any
 
 from bench.bounds.measure import RefusedError
 from bench.bounds.world import HOUR_MS, World
-from coord.codec.row import Kind
-from coord.codec.scheduling import SchedulingKind
-from coord.codec.tasks.commands import TaskKind
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.node.codec.row import Kind
+from coord.node.codec.scheduling import SchedulingKind
+from coord.node.codec.tasks.commands import TaskKind
 from coord.pb import scheduling_pb2, task_pb2
 
 QUEUE = "q"

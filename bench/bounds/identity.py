@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from bench.bounds.world import World
-from coord.codec.auth import AuthKind
 from coord.core.base.limits import LIMITS
+from coord.node.codec.auth import AuthKind
 from coord.pb import auth_pb2 as pb
 
 

@@ -9,11 +9,11 @@ from statistics import median
 
 from bench.bounds.cases import CASES, Case
 from bench.bounds.world import Measured, World, key
-from coord.codec import kv as etcd
-from coord.codec.kv import KvKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.kv.reads import KvRange, SortTarget
+from coord.node.codec import kv as etcd
+from coord.node.codec.kv import KvKind
 from coord.pb import etcd_rpc_pb2 as pb
 
 ENTRIES = 5

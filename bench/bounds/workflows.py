@@ -7,11 +7,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from bench.bounds.world import HOUR_MS, World
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.workflows.commands import WorkflowKind
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.workflows.commands import WorkflowKind
 from coord.pb import task_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 

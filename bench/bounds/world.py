@@ -7,14 +7,14 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
-from coord.codec.envelope import EnvelopeItem, encode_envelope, to_batch
-from coord.codec.row import Kind
-from coord.codec.tasks.commands import TaskKind
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession, SessionOpened
+from coord.node.codec.envelope import EnvelopeItem, encode_envelope, to_batch
+from coord.node.codec.row import Kind
+from coord.node.codec.tasks.commands import TaskKind
 from coord.pb import task_pb2
 
 HOUR_MS = 3_600_000

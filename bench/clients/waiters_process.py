@@ -17,10 +17,10 @@ from typing import Any
 
 import grpc.aio
 
-from coord.channels import aio_channel
 from coord.client import Client
 from coord.pb import common_pb2, lock_pb2
 from coord.pb import stream_pb2 as pb
+from coord.security.channels import aio_channel
 
 PATH = "/coord.v1.Stream/Calls"
 ACQUIRE = "/coord.v1.Locks/Acquire"

@@ -19,10 +19,10 @@ from typing import Any
 import uvloop
 
 from bench.harness.job import latency_figures
-from coord.channels import aio_channel
 from coord.client import Client
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import etcd_rpc_pb2_grpc as stubs
+from coord.security.channels import aio_channel
 
 _OPTIONS = (("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1))
 _DRAIN_S = 1.0

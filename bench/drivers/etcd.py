@@ -21,11 +21,11 @@ from bench.drivers.base import Driver, payload
 from bench.errors import BenchError
 from bench.harness.job import Job
 from bench.harness.load import Operation
-from coord.channels import aio_channel
 from coord.pb import etcd_lock_pb2_grpc
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import etcd_rpc_pb2_grpc as stubs
 from coord.pb.etcd_lock_pb2 import LockRequest, UnlockRequest
+from coord.security.channels import aio_channel
 
 LEASE_S = 3_600
 _OPTIONS = (("grpc.max_send_message_length", -1), ("grpc.max_receive_message_length", -1))

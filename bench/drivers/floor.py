@@ -14,9 +14,9 @@ from bench.errors import BenchError
 from bench.floor.wire import CLAIM, COMPLETE, GRPC_OPTIONS, SUBMIT, WRITE
 from bench.harness.job import Job
 from bench.harness.load import Operation
-from coord.channels import aio_channel
 from coord.pb import etcd_rpc_pb2 as kv
 from coord.pb import task_pb2 as pb
+from coord.security.channels import aio_channel
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")

@@ -20,7 +20,7 @@ from bench.floor.disk import Disk
 from bench.floor.follower import Follower
 from bench.floor.leader import Handlers, Leader
 from bench.floor.wire import GRPC_OPTIONS, HOST, READ_BYTES
-from coord.channels import add_port
+from coord.security.channels import add_port
 
 
 async def follow(disk: Disk, port: int) -> None:

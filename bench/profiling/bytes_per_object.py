@@ -44,7 +44,7 @@ from coord.core.waits.commands import WaitTask
 from coord.core.workflows.definitions.model import Approval, Definition, Node
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
-from coord.values.inventory import Inventory
+from coord.storage.values.inventory import Inventory
 
 BATCH: Final = 100
 _LIMITED: Final = Needs(Demands(limits=(("l", 1),)))

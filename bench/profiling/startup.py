@@ -23,6 +23,7 @@ from agentnode import Agent
 async def double(number: int) -> int:
     return 2 * number
 """
+# This also runs against earlier releases, so it uses their import paths.
 _NODE: Final = """
 from coord.terminal.imports import without_collections
 

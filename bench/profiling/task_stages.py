@@ -20,12 +20,6 @@ from coord.client.task_spec import TaskSpec
 from coord.client.tasks.claims import claimed_task
 from coord.client.tasks.convert import groups, item_results, spec_message, submit_groups
 from coord.client.types import ClaimedTask, SubmittedTask
-from coord.codec.commands import decode_request
-from coord.codec.envelope import EnvelopeItem, encode_envelope, to_batch
-from coord.codec.lookup import StateLookup
-from coord.codec.replies import ReplyEncoder
-from coord.codec.row import Kind
-from coord.codec.tasks.commands import TaskKind
 from coord.core.base.build import COMPILED
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
@@ -34,6 +28,12 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import validate
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
+from coord.node.codec.commands import decode_request
+from coord.node.codec.envelope import EnvelopeItem, encode_envelope, to_batch
+from coord.node.codec.lookup import StateLookup
+from coord.node.codec.replies import ReplyEncoder
+from coord.node.codec.row import Kind
+from coord.node.codec.tasks.commands import TaskKind
 from coord.pb import common_pb2
 from coord.pb import task_pb2 as pb
 

@@ -13,9 +13,9 @@ import msgpack
 
 from bench.errors import BenchError
 from coord.core.history.state import HistorySettings
-from coord.history.records import TASK, Head, Row, sealed
-from coord.history.store import Batch, Store
-from coord.history.terms import label_terms, run_terms
+from coord.node.history.records import TASK, Head, Row, sealed
+from coord.node.history.store import Batch, Store
+from coord.node.history.terms import label_terms, run_terms
 
 _DAY_MS: Final = 86_400_000
 _FIRST_REVISION: Final = 1_000

@@ -17,10 +17,10 @@ from typing import Any
 
 import grpc.aio
 
-from coord.channels import aio_channel
 from coord.pb import common_pb2
 from coord.pb import session_pb2 as session
 from coord.pb import task_pb2 as task
+from coord.security.channels import aio_channel
 
 _TIMEOUT_S = 60
 _TTL_MS = 120_000

@@ -9,6 +9,6 @@ table has the median of each step, on the path through the follower that acknowl
 Recording a moment takes about a microsecond. Nothing else should run on the machine.
 """
 
-from coord.node.grpc_io import poll_in_place
+from coord.common.grpc_io import poll_in_place
 
 poll_in_place()  # before any module here imports gRPC

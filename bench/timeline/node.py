@@ -8,14 +8,14 @@ from pathlib import Path
 
 from bench.timeline.notes import Notes
 from coord.node.config import load_config
+from coord.node.rpc.streams.calls import _ClientStream
+from coord.node.rpc.streams.outgoing import Outgoing
+from coord.node.runtime.proposer import Proposer
 from coord.node.serve import run
 from coord.replication.host.driver import ReplicaDriver
 from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.storage.operations import LogWriter
 from coord.replication.storage.storage import _LogWorker
-from coord.rpc.streams.calls import _ClientStream
-from coord.rpc.streams.outgoing import Outgoing
-from coord.runtime.proposer import Proposer
 
 
 def main(config: Path, file: Path) -> int:

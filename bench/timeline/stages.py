@@ -24,13 +24,13 @@ from bench.timeline.account import OTHER_THREADS, REST_OF_LOOP, Account, Figures
 from coord.client.tasks import batching, claims, held, tasks
 from coord.localcluster import LocalCluster, free_base_port
 from coord.node.config import load_config
+from coord.node.rpc.services.context import Backend
+from coord.node.runtime import state_machine
+from coord.node.runtime.proposer import Proposer
 from coord.node.serve import run
 from coord.replication.host.driver import ReplicaDriver
 from coord.replication.peers.connections import _Connection
 from coord.replication.storage.operations import LogWriter
-from coord.rpc.services.context import Backend
-from coord.runtime import state_machine
-from coord.runtime.proposer import Proposer
 
 WORKS: Final = {"put": ("put", 1, 1), "cycle": ("cycle", 64, 1), "batch": ("cycle", 16, 32)}
 APPLYING: Final = "applying"

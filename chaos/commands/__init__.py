@@ -3,6 +3,6 @@
 gRPC logs the connections that faults break. It has to be silenced before it is imported.
 """
 
-from coord.node.grpc_io import keep_quiet
+from coord.common.grpc_io import keep_quiet
 
 keep_quiet()

@@ -25,10 +25,10 @@ from chaos.histories.history import (
 )
 from chaos.histories.verdicts import EXIT_CODE, STYLES, Verdict, word
 from chaos.workloads import WORKLOADS
-from coord.escapes import escape_text
-from coord.terminal.help import PlainCommand
-from coord.terminal.layout import Column, Printer
-from coord.terminal.options import decimal
+from coord.common.escapes import escape_text
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.layout import Column, Printer
+from coord.common.terminal.options import decimal
 
 REGISTERS = frozenset({"register", "cas-register"})  # both models have the same calls
 

@@ -6,7 +6,7 @@ from typing import NoReturn
 
 import typer
 
-from coord.terminal.entry import USAGE, complain
+from coord.common.terminal.entry import USAGE, complain
 
 
 def fail(message: str) -> NoReturn:

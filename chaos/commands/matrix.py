@@ -18,9 +18,9 @@ from chaos.run.matrix import Cell, CellResult, load, order, run_cells, worst_per
 from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS
 from chaos.workloads import WORKLOADS
-from coord.escapes import escape_text
-from coord.terminal.help import PlainCommand
-from coord.terminal.options import decimal, whole
+from coord.common.escapes import escape_text
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.options import decimal, whole
 
 
 def register(app: typer.Typer) -> None:

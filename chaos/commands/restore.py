@@ -12,11 +12,11 @@ import typer
 from chaos.checkers.result import CheckResult
 from chaos.histories.verdicts import STYLES, word
 from chaos.run.disaster import LocalSite, run_disaster
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.layout import Printer
+from coord.common.terminal.options import whole
 from coord.localcluster import LocalCluster
 from coord.localcluster.ports import free_base_port
-from coord.terminal.help import PlainCommand
-from coord.terminal.layout import Printer
-from coord.terminal.options import whole
 
 
 def register(app: typer.Typer) -> None:

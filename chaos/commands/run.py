@@ -29,10 +29,10 @@ from chaos.testbed.hardware import HardwareError
 from chaos.testbed.network import NetworkError
 from chaos.workloads import WORKLOADS
 from chaos.workloads.base import WorkloadOptions
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.options import decimal, whole
+from coord.common.terminal.text import os_reason
 from coord.localcluster.launch import Setting
-from coord.terminal.help import PlainCommand
-from coord.terminal.options import decimal, whole
-from coord.terminal.text import os_reason
 
 MAX_SEED = 2**31
 

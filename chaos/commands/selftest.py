@@ -15,9 +15,9 @@ from chaos.stock.trial import try_stock
 from chaos.stores.broken import BROKEN
 from chaos.stores.memory import MemoryStore
 from chaos.workloads import WORKLOADS
-from coord.terminal.help import PlainCommand
-from coord.terminal.layout import Column, Printer
-from coord.terminal.options import decimal, whole
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.layout import Column, Printer
+from coord.common.terminal.options import decimal, whole
 
 COLUMNS = (
     Column("store", wraps=True),

@@ -14,8 +14,8 @@ from chaos.sim.plan import ENGINES, HARDENED, MAX_LEVEL, PROFILES, SimPlan, make
 from chaos.sim.runner import SeedReport, account, run_many, run_one, silent_nodes
 from chaos.sim.shrink import shrink
 from chaos.sim.world import simulate
-from coord.terminal.help import PlainCommand
-from coord.terminal.options import whole
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.options import whole
 
 MIN_NODES, MAX_NODES = 3, 7
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from coord.textfiles import read_lines
+from coord.common.textfiles import read_lines
 
 EventType = Literal["invoke", "ok", "fail", "info"]
 _MAX_LINE_BYTES = 256 * 1024 * 1024  # one event can hold a large read

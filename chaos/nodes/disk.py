@@ -19,12 +19,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from chaos.nodes.control import MachineFaults
-from coord.wal import AppendFile, FileLock, OsFileSystem
+from coord.storage.wal import AppendFile, FileLock, OsFileSystem
 
 
 class FaultyDisk:
-    """An implementation of `coord.wal.FileSystem` with faults. Every call asks `faults`; `note`
-    receives the effects on the node."""
+    """An implementation of `coord.storage.wal.FileSystem` with faults. Every call asks `faults`;
+    `note` receives the effects on the node."""
 
     def __init__(self, faults: Callable[[], MachineFaults], note: Callable[[str], None]) -> None:
         self.faults, self.note = faults, note

@@ -7,7 +7,7 @@ from typing import Any
 from unittest.mock import patch
 
 from chaos.nodes.disk import FaultyDisk
-from coord.history.store import Store
+from coord.node.history.store import Store
 
 
 def faulty_history(disk: FaultyDisk) -> AbstractContextManager[object]:

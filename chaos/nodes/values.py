@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from chaos.nodes.disk import FaultyDisk
-from coord.values.sqlite import SqliteStore
-from coord.wal import DiskFullError, SyncFailedError
+from coord.storage.values.sqlite import SqliteStore
+from coord.storage.wal import DiskFullError, SyncFailedError
 
 
 class FaultyStore(SqliteStore):

@@ -12,8 +12,8 @@ from rich.text import Text
 from chaos.histories.verdicts import STYLES, VERDICT_STYLE, word
 from chaos.run.judge import Judgement, count
 from chaos.run.runner import Run, RunOptions, RunRecord
-from coord.escapes import escape_text
-from coord.terminal.layout import Printer
+from coord.common.escapes import escape_text
+from coord.common.terminal.layout import Printer
 
 ROLE_STYLE = {"leader": "bold green", "follower": "green", "down": "red", "paused": "yellow"}
 EVERY_LINES_S = 5.0

@@ -154,7 +154,7 @@ class _SimLock:
 
 
 class SimDisk:
-    """The disk of one simulated machine. It implements `coord.wal.FileSystem`.
+    """The disk of one simulated machine. It implements `coord.storage.wal.FileSystem`.
 
     `free_bytes` None means that the disk never fills up. `fault`, if set, receives every change
     (operation, path) before it happens, and may return an error to raise.

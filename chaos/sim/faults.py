@@ -13,7 +13,7 @@ from chaos.sim.nodes.service import Outcome, item_of
 from chaos.sim.plan import LEADER, Fault
 from chaos.sim.stage import Stage
 from chaos.sim.values import ValueChecks
-from coord.codec.kv import KvKind
+from coord.node.codec.kv import KvKind
 from coord.pb import etcd_rpc_pb2
 
 DISK_FULL_BYTES = 400

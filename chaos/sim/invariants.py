@@ -37,14 +37,14 @@ from chaos.sim.nodes.base import Entry, SimNode
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
 from chaos.sim.plan import MAX_RATE
 from chaos.sim.workloads.rules import Revocations
-from coord.codec.commands import decode
-from coord.codec.envelope import Envelope, decode_envelope, to_batch
 from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Applied
 from coord.core.invariants import Marks, check_delta, check_state, mark
 from coord.core.locks.commands import LockReply
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.match import Matched, MatchTasks
+from coord.node.codec.commands import decode
+from coord.node.codec.envelope import Envelope, decode_envelope, to_batch
 from coord.replication.engine.evicted import is_evicted
 from coord.replication.port import Member
 

@@ -17,9 +17,9 @@ from chaos.sim.invariants import Invariants, Violation
 from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import Fault
-from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
-from coord.values.errors import ValueUnavailableError
-from coord.values.front import Values
+from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
+from coord.storage.values.errors import ValueUnavailableError
+from coord.storage.values.front import Values
 
 READS_AT_ONCE = 3
 

@@ -38,7 +38,7 @@ from chaos.sim.workloads.watches import KeyClients
 from coord.core.batch import Applied
 from coord.replication.errors import RemovedFromClusterError
 from coord.replication.port import Member
-from coord.wal import DiskFullError, StorageDamagedError, SyncFailedError
+from coord.storage.wal import DiskFullError, StorageDamagedError, SyncFailedError
 
 PROGRESS_S = 4.0  # the time after the healing within which a write must be acknowledged
 REST_S = 1.5  # the time before the end of the run in which clients begin nothing new

@@ -11,7 +11,7 @@ from typing import Final
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import pairs
 from coord.client import Rate
-from coord.durations import parse_ms
+from coord.common.durations import parse_ms
 from coord.workflow.requirements import requirement_of
 
 AMOUNT: Final = (1 << 53) - 1  # the largest one

@@ -13,7 +13,6 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.backup.errors import BackupError
 from coord.cli.catalog import MODULES, SECTIONS
 from coord.cli.common import (
     Common,
@@ -25,12 +24,13 @@ from coord.cli.common import (
     TokenOption,
 )
 from coord.cli.exits import INTERRUPTED, REFUSED, USAGE, CommandError, explain
-from coord.recovery.errors import RecoveryError
-from coord.terminal.entry import WrongUsageError, complain, leave_a_broken_pipe, run_app
-from coord.terminal.help import PlainGroup, write_options
-from coord.terminal.imports import without_collections
-from coord.terminal.options import version_of
-from coord.terminal.text import os_reason
+from coord.common.terminal.entry import WrongUsageError, complain, leave_a_broken_pipe, run_app
+from coord.common.terminal.help import PlainGroup, write_options
+from coord.common.terminal.imports import without_collections
+from coord.common.terminal.options import version_of
+from coord.common.terminal.text import os_reason
+from coord.node.recovery.errors import RecoveryError
+from coord.storage.backup.errors import BackupError
 
 
 class LazyCommands(PlainGroup):

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 DEFAULT_ENDPOINTS = "127.0.0.1:7400"
 LONGEST_TIMEOUT_MS = 86_400_000

@@ -12,8 +12,8 @@ import typer
 from coord.cli.exits import INTERRUPTED, OK, REFUSED, USAGE, CommandError, require_posix
 from coord.cli.output import note
 from coord.cli.remote import OutputOption, output_of
-from coord.terminal.help import PlainCommand
-from coord.terminal.options import whole
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.options import whole
 
 REPORT = Path("out", "stdlib_report.md")
 

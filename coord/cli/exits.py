@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coord.terminal import entry
-from coord.terminal.systems import is_posix, needs_posix
+from coord.common.terminal import entry
+from coord.common.terminal.systems import is_posix, needs_posix
 
 if TYPE_CHECKING:
     from coord.client.transport.errors import CoordError

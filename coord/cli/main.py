@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import sys
 
-from coord.terminal.imports import without_collections
-from coord.terminal.systems import write_utf8
+from coord.common.terminal.imports import without_collections
+from coord.common.terminal.systems import write_utf8
 
 
 def main() -> None:

@@ -12,8 +12,8 @@ import typer
 
 from coord.cli.exits import CommandError
 from coord.cli.remote import OutputOption, output_of
-from coord.terminal.help import PlainCommand
-from coord.terminal.text import printable
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.text import printable
 
 FILES = ("agent.py", "test_agent.py", "README.md")
 NEXT_STEPS = """

@@ -16,9 +16,9 @@ from rich.text import Text
 
 from coord.cli.common import Format
 from coord.cli.exits import USAGE, CommandError
-from coord.escapes import escape_text, json_text
-from coord.terminal.layout import Column, Lines, Printer
-from coord.terminal.text import duration, printable
+from coord.common.escapes import escape_text, json_text
+from coord.common.terminal.layout import Column, Lines, Printer
+from coord.common.terminal.text import duration, printable
 
 __all__ = ["Column", "Format", "Lines", "Output", "duration", "printable"]
 

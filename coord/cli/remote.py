@@ -16,13 +16,13 @@ from coord.cli.output import Format, Output, note
 from coord.cli.task_ids import with_task_ids
 from coord.cli.values import is_endpoint, text_argument
 from coord.client import Client
+from coord.client.embedded_store import store_for_command
 from coord.client.transport.errors import CoordError, NoLeaderError, TooStaleError, UnavailableError
+from coord.common.terminal.help import PlainCommand, PlainGroup
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
 from coord.embedded.directory import directory_of
-from coord.embedded.store import store_for_command
 from coord.security.credentials import Origin, origin_of
-from coord.terminal.help import PlainCommand, PlainGroup
-from coord.terminal.options import whole
-from coord.terminal.text import counted
 
 DEFAULT_TIMEOUT_MS = 10_000
 LOOK_MS = 1_000

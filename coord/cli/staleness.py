@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from coord.client import Stale
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 HoweverOld = Annotated[
     bool,

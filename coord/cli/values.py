@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
-from coord import textfiles
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note, to_bytes
+from coord.common import textfiles
 
 MAX_JSON_DEPTH: Final = 500  # well within what Python's parser takes on a worker
 

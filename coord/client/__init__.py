@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
-from coord.backup.manifest import BackupInfo, Manifest
 from coord.client.approval_types import TaskApproval
 from coord.client.auth_types import (
     AuditPage,
@@ -195,8 +194,9 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.moved import former_names
+from coord.common.moved import former_names
 from coord.security.credentials import Credentials
+from coord.storage.backup.manifest import BackupInfo, Manifest
 
 __all__ = [
     "DEFAULT_ENDPOINTS",

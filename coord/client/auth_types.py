@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
-from coord.audit_chain import chain_hash
-from coord.records import dataclass
+from coord.common.audit_chain import chain_hash
+from coord.common.records import dataclass
 
 VERBS: Final = ("read", "submit", "work", "write", "manage", "start", "use")
 THINGS: Final = (

@@ -10,8 +10,6 @@ from typing import Any, Final
 
 import grpc.aio
 
-from coord.backup.errors import BackupError
-from coord.backup.manifest import QUORUM, BackupInfo, Manifest
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.transport.channel import ClientMethod, Connection
@@ -29,6 +27,8 @@ from coord.client.transport.liveness import NODE_STATUS
 from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, Deadline
 from coord.pb import backup_pb2 as pb
 from coord.pb import cluster_pb2
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest
 
 _SERVICE: Final = "/coord.v1.Backups/"
 BACKUP_BARRIER = ClientMethod(
@@ -73,9 +73,9 @@ class Backups:
         Raises BackupFailedError if the transfer or the destination fails, or if no reachable node
         has an intact copy of a large value. With `skip_missing_values`, the backup omits such
         values instead, and the result counts them."""
-        from coord.backup.encryption import read_key
-        from coord.backup.locations import open_destination
-        from coord.backup.saving import save
+        from coord.storage.backup.encryption import read_key
+        from coord.storage.backup.locations import open_destination
+        from coord.storage.backup.saving import save
 
         self._core.check_usable()
         try:

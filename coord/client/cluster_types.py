@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 
 from coord.client.transport.errors import CoordError
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

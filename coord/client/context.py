@@ -14,8 +14,8 @@ from coord.client.transport.long_polls import LongPolls
 from coord.client.transport.retry import Caller, Deadline
 from coord.client.transport.shared_waits import SharedWaits
 from coord.client.transport.stale import Stale
+from coord.common.records import dataclass
 from coord.pb import common_pb2
-from coord.records import dataclass
 
 
 @dataclass(slots=True)

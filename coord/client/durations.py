@@ -5,8 +5,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
-from coord.durations import Duration, to_ms
-from coord.task_options.table import OPTIONS
+from coord.common.durations import Duration, to_ms
+from coord.common.task_options.table import OPTIONS
 
 __all__ = ["Duration", "Share", "enum_number", "option_value", "to_ms", "to_permille"]
 

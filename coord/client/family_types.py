@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

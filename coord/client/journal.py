@@ -25,9 +25,9 @@ from coord.client.transport.errors import StaleFencingTokenError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
+from coord.common.pointers import MAX_INLINE_BYTES, is_pointer
 from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
-from coord.pointers import MAX_INLINE_BYTES, is_pointer
 
 _SERVICE = "/coord.v1.Journal/"
 WRITE = ClientMethod(

@@ -20,9 +20,9 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import InvalidArgumentError
 from coord.client.transport.stale import Stale
 from coord.client.types import DeleteResult, KeyValue, KeyVersion, PutResult, RangeResult, TxnResult
+from coord.common.records import dataclass
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import key_history_pb2
-from coord.records import dataclass
 
 _SERVICE = "/etcdserverpb.KV/"
 GET_KEY = ClientMethod(_SERVICE + "Range", pb.RangeRequest, pb.RangeResponse)

@@ -18,9 +18,9 @@ from coord.client.primitives.methods import EXPLAIN_LOCK, GET_LOCK, RELEASE_LOCK
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import LockInfo, LockWaiter
+from coord.common.records import dataclass
 from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
-from coord.records import dataclass
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable
 from typing import Literal
 
-from coord import clock
+from coord.common import clock
 
 
 class LostEvent(asyncio.Event):

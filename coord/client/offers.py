@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from coord.client.transport.channel import ClientMethod
+from coord.common.records import dataclass
 from coord.pb import common_pb2
 from coord.pb import scheduling_pb2 as pb
-from coord.records import dataclass
 
 SET_WORKER = ClientMethod(
     "/coord.v1.Scheduling/SetWorker",

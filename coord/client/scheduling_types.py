@@ -7,7 +7,7 @@ from dataclasses import field
 from typing import Any
 
 from coord.client.durations import Duration, Share, to_ms, to_permille
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 def _set_fields(frozen: object, **values: int) -> None:

@@ -18,7 +18,6 @@ from dataclasses import field
 from pathlib import Path
 from types import TracebackType
 
-from coord import clock
 from coord.client.lost import LostEvent
 from coord.client.offers import SET_WORKER, WorkerOffer
 from coord.client.shielding import shielded
@@ -36,10 +35,11 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.read_only import check_may_write
 from coord.client.transport.retry import Caller, Deadline, given_up
+from coord.common import clock
+from coord.common.records import dataclass
 from coord.embedded.owners import Owner
 from coord.pb import common_pb2
 from coord.pb import session_pb2 as pb
-from coord.records import dataclass
 
 _SERVICE = "/coord.v1.Sessions/"
 OPEN_SESSION = ClientMethod(_SERVICE + "Open", pb.OpenSessionRequest, pb.OpenSessionResponse)

@@ -19,8 +19,8 @@ from coord.client.journal_types import Handover
 from coord.client.scheduling_types import Blocker
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.transport.errors import CoordError
+from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import WorkflowPart
-from coord.records import dataclass
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -7,8 +7,8 @@ from dataclasses import field
 from enum import IntEnum
 from typing import NamedTuple
 
+from coord.common.records import dataclass
 from coord.pb import workflow_pb2 as pb
-from coord.records import dataclass
 
 FactValue = str | int | float | bool  # attributes cannot be floats
 """The value of a fact or an attribute."""

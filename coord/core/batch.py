@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from coord.common.records import dataclass
 from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, RequestId
 from coord.core.base.values import NewValue
-from coord.records import dataclass
 
 Command = Any
 """A command: an instance of a class that a domain handles (`coord.core.domain.Domain.commands`)."""

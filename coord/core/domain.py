@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sized
 from dataclasses import field
 from typing import Any
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import Check
 from coord.core.base.context import Context
@@ -23,7 +24,6 @@ from coord.core.base.values import VALUES_LEVEL, Compressed
 from coord.core.batch import Reply
 from coord.core.sessions.state import LetGo
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 MakeTables = Callable[[Limits, Mapping[str, Any]], Any]
 """A function that creates the tables of a domain: an object whose `tables()` lists the tables with

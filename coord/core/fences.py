@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span
 from coord.core.base.bounds import MAX_TOKEN, check_range, invalid, validate_name
 from coord.core.base.context import Context
@@ -24,7 +25,6 @@ from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
-from coord.records import dataclass
 
 
 @dataclass(slots=True)

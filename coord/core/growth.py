@@ -10,13 +10,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.sizes import weight_of
 from coord.core.base.table import Row, Table
 from coord.core.base.values import Ref
 from coord.core.journal.packing import header_of
 from coord.core.journal.queries import journal_of
 from coord.core.state import State
-from coord.records import NamedTuple
 
 _RECORD_BYTES: Final = 400  # indexes, timers and the charge itself
 _NOT_CHARGED: Final = ("audit",)  # it has a fixed size, and users cannot shrink it

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from coord.common.records import NamedTuple
 from coord.core.base.invariants import invariant
 from coord.core.base.values import Ref
 from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
 from coord.core.state import State
-from coord.records import NamedTuple
 
 
 def check_state(state: State, domains: Iterable[Domain] = DOMAINS) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import ISOLATION_LEVEL
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
@@ -22,7 +23,6 @@ from coord.core.scheduling.declarations import MAX_DECLARED_BYTES
 from coord.core.scheduling.versions import MAX_ALL_VERSIONS, MAX_VERSIONS
 from coord.core.state import State
 from coord.core.workflows.state.tables import flow_tables
-from coord.records import NamedTuple
 
 _ROW_BYTES: Final = 400
 _Key = tuple[str, bytes]  # the pool, and a digest of the record's key

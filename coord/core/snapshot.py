@@ -1,4 +1,4 @@
-"""The conversion of the state to rows, and back. `coord.codec` encodes the rows as bytes.
+"""The conversion of the state to rows, and back. `coord.node.codec` encodes the rows as bytes.
 
 A view freezes all tables at once, in constant time, and is read in slices while further batches are
 applied. Rows come table by table in canonical order, so equal states give equal rows."""

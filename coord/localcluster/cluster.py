@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from coord.durations import Duration, to_ms
+from coord.common.durations import Duration, to_ms
 from coord.localcluster import launch, members, probe, state, web
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.ports import require_free

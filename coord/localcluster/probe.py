@@ -13,9 +13,9 @@ from typing import TypeVar
 
 import grpc
 
-from coord.channels import blocking_channel
 from coord.localcluster.secured import OPEN, Access
 from coord.pb import cluster_pb2, cluster_pb2_grpc, etcd_rpc_pb2, etcd_rpc_pb2_grpc
+from coord.security.channels import blocking_channel
 
 ASK_SECONDS = 1.0
 # Otherwise, a new channel inherits the growing reconnect delay of earlier channels that failed.

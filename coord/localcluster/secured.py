@@ -7,15 +7,15 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coord.channels import Pem, Security
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.launch import Setting
 from coord.localcluster.state import ClusterState, NodeLayout
-from coord.provision.layout import ClusterPlan, NodePlan, ProvisionError
+from coord.node.provision.layout import ClusterPlan, NodePlan, ProvisionError
+from coord.security.channels import Pem, Security
 from coord.security.credentials import Credentials, load_credentials
 
 if TYPE_CHECKING:  # imported on use, because it loads cryptography, which slows `coord --help`
-    from coord.provision.cluster import ClusterFiles
+    from coord.node.provision.cluster import ClusterFiles
 
 
 class SecuredCluster:
@@ -31,7 +31,7 @@ class SecuredCluster:
 
     def prepare(self, cluster: ClusterState) -> None:
         """Make what is missing: everything at first, later the files of a new node."""
-        from coord.provision.cluster import create
+        from coord.node.provision.cluster import create
 
         try:
             files = self._files()
@@ -67,7 +67,7 @@ class SecuredCluster:
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def _files(self) -> ClusterFiles | None:
-        from coord.provision.cluster import open_files
+        from coord.node.provision.cluster import open_files
 
         return open_files(self._folder)
 

@@ -16,23 +16,23 @@ from typing import Final
 import structlog
 from google.protobuf.message import Message
 
-from coord.backup.destination import Destination
-from coord.backup.encryption import BackupKey, read_key
-from coord.backup.errors import BackupError, BackupExistsError
-from coord.backup.locations import open_destination
-from coord.backup.saving import save
-from coord.backup.series import Series
-from coord.codec.backups import BackupKind
-from coord.codec.commands import decode
+from coord.common.durations import backoff
 from coord.core.backups.state import BACKUPS_LEVEL, backups_of
-from coord.durations import backoff
-from coord.history.copier import COPY_LEVEL
+from coord.node.codec.backups import BackupKind
+from coord.node.codec.commands import decode
 from coord.node.config import ServerConfig
+from coord.node.history.copier import COPY_LEVEL
+from coord.node.rpc.services.backups import backup_parts
+from coord.node.rpc.services.context import Backend, accepted
+from coord.node.runtime.errors import CallError
 from coord.pb import backup_pb2 as pb
 from coord.replication.port import NotLeaderError, ReplicationError
-from coord.rpc.services.backups import backup_parts
-from coord.rpc.services.context import Backend, accepted
-from coord.runtime.errors import CallError
+from coord.storage.backup.destination import Destination
+from coord.storage.backup.encryption import BackupKey, read_key
+from coord.storage.backup.errors import BackupError, BackupExistsError
+from coord.storage.backup.locations import open_destination
+from coord.storage.backup.saving import save
+from coord.storage.backup.series import Series
 
 _POLL_S: Final = 0.5
 _FIRST_RETRY_MS: Final = 10_000

@@ -22,11 +22,11 @@ from pydantic_settings import (
     SettingsConfigDict,
 )
 
+from coord.common.textfiles import parse_toml, read_text
 from coord.replication.membership import MAX_MEMBERS
 from coord.replication.names import ADDRESS_RULE, NAME_RULE, checked_address, checked_name
 from coord.replication.port import Member
 from coord.security.jwts import JwtRules
-from coord.textfiles import parse_toml, read_text
 
 DEFAULT_CLIENT_PORT = 7400
 PEER_PORT_OFFSET = 100

@@ -12,9 +12,9 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Final
 
+from coord.node.runtime.machine_memory import usable_memory_bytes
 from coord.pb import cluster_pb2 as pb
-from coord.runtime.machine_memory import usable_memory_bytes
-from coord.wal.filesystem import FileSystem
+from coord.storage.wal.filesystem import FileSystem
 
 if TYPE_CHECKING:
     from coord.node.security import NodeSecurity

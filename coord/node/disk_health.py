@@ -6,9 +6,9 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from coord.node.rpc.server import RpcServer
 from coord.replication.port import DiskFault
 from coord.replication.raft.health import StoreState
-from coord.rpc.server import RpcServer
 
 _MEASURE_S: Final = 0.5
 _FULL_BYTES: Final = 64 * 1024

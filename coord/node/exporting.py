@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from coord.histogram import Histogram
+from coord.common.histogram import Histogram
 from coord.node.config import ServerConfig
+from coord.node.rpc.server import RpcServer
+from coord.node.runtime.state_quota import DiskSpace
 from coord.replication.host.replicator import PySyncObjReplicator
-from coord.rpc.server import RpcServer
-from coord.runtime.state_quota import DiskSpace
 
 if TYPE_CHECKING:
-    from coord.metrics.exporter import Exporter
+    from coord.node.metrics.exporter import Exporter
 
 
 def make_exporter(
@@ -20,9 +20,9 @@ def make_exporter(
 ) -> Exporter:
     """Return the exporter of a node that has started."""
     # A node without an HTTP port does not import prometheus_client.
-    from coord.metrics.exporter import Exporter
-    from coord.metrics.families import Node
-    from coord.metrics.groups import Naming
+    from coord.node.metrics.exporter import Exporter
+    from coord.node.metrics.families import Node
+    from coord.node.metrics.groups import Naming
 
     replicator = server.replicator
     node = Node(server.backend, server.call_counts, replicator.status(), is_ready, Histogram())

@@ -18,19 +18,19 @@ import grpc.aio
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from coord.channels import DIRECT, Pem, Security, aio_channel
 from coord.client.transport.errors import CoordError, from_rpc_error
 from coord.client.transport.roots import roots_of
 from coord.client.transport.wording import HUNG_UP
+from coord.common.textfiles import read_pem
 from coord.node.config import DEFAULT_CLIENT_PORT, PEER_PORT_OFFSET, with_port
+from coord.node.provision.configuration import CONFIGURATION_FILE, TLS_DIRECTORY, NodeConfiguration
 from coord.pb import auth_pb2 as pb
-from coord.provision.configuration import CONFIGURATION_FILE, TLS_DIRECTORY, NodeConfiguration
 from coord.security.authority import private_pem
+from coord.security.channels import DIRECT, Pem, Security, aio_channel
 from coord.security.node_files import CERTIFICATE_FILE, KEY_FILE, ROOTS_FILE, identity_of
 from coord.security.private_files import PUBLIC, replace_file
 from coord.security.signing import load_key, request_for
 from coord.security.tokens import Token, TokenKind, token_in
-from coord.textfiles import read_pem
 
 PATIENCE_S: Final = 30.0
 _CALL_S: Final = 10.0

@@ -11,20 +11,25 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from coord.backup.errors import BackupError
+from coord.common.ratelimit import LogLimiter
 from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.history.copier import Copier
 from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
 from coord.node.disk_health import DiskReports
 from coord.node.exporting import make_exporter
+from coord.node.history.copier import Copier
 from coord.node.probes import ProbeServer, why_not_ready
+from coord.node.rpc.server import RpcServer, ServerSettings
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.gc import ScheduledGc
+from coord.node.runtime.logs import set_up_logs
+from coord.node.runtime.proposer import ProposerLimits
+from coord.node.runtime.state_quota import DiskSpace
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
 from coord.node.wiping import attach_wiper
-from coord.ratelimit import LogLimiter
 from coord.replication.election import ElectionTimes
 from coord.replication.errors import EngineVersionError, FatalReplicaError, RemovedFromClusterError
 from coord.replication.host.local import LocalReplicator
@@ -32,17 +37,12 @@ from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.host.responsive_clock import seconds_passed
 from coord.replication.port import ReplicaStatus, ReplicationError, Replicator, Role, StateMachine
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
-from coord.rpc.server import RpcServer, ServerSettings
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.gc import ScheduledGc
-from coord.runtime.logs import set_up_logs
-from coord.runtime.proposer import ProposerLimits
-from coord.runtime.state_quota import DiskSpace
 from coord.security.node_files import CertificateError
-from coord.values.port import ValueStore
-from coord.values.sqlite import SqliteStore
-from coord.wal.errors import StorageError
-from coord.wal.filesystem import FileSystem, OsFileSystem
+from coord.storage.backup.errors import BackupError
+from coord.storage.values.port import ValueStore
+from coord.storage.values.sqlite import SqliteStore
+from coord.storage.wal.errors import StorageError
+from coord.storage.wal.filesystem import FileSystem, OsFileSystem
 
 EXIT_OK = 0
 EXIT_FATAL = 70  # EX_SOFTWARE of sysexits.h: the node stopped itself rather than go on wrongly

@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from coord.ratelimit import LogLimiter
+from coord.common.ratelimit import LogLimiter
 from coord.replication.peers.transport import split_address, stop_listening
 from coord.replication.port import DiskFault, ReplicaStatus, Role
 

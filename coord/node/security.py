@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 
-from coord.channels import Pem, Security
+from coord.common.ratelimit import LogLimiter
 from coord.pb.auth_pb2 import JoinResponse
-from coord.ratelimit import LogLimiter
 from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.tls import PeerSecurity
+from coord.security.channels import Pem, Security
 from coord.security.node_certificates import NodeCertificates, utc_now
 from coord.security.node_files import CertificateError, NodeFiles
 from coord.security.signing import IssuedCertificate, NodeAuthority
@@ -31,7 +31,7 @@ _LOOKS_BETWEEN_REPORTS: Final = 200
 
 
 AskLeader = Callable[[bytes], Awaitable[JoinResponse | None]]
-"""See `coord.rpc.server.RpcServer.ask_for_certificate`."""
+"""See `coord.node.rpc.server.RpcServer.ask_for_certificate`."""
 
 
 async def _nobody(_: bytes) -> None:

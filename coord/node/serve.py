@@ -6,7 +6,7 @@ import asyncio
 import sys
 from collections.abc import Callable
 
-from coord.escapes import escape_text
+from coord.common.escapes import escape_text
 from coord.node.config import ServerConfig
 from coord.node.connections import allow_many_files
 from coord.node.node import CannotStartError, Hardware, Node

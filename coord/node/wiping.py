@@ -14,17 +14,17 @@ from typing import Any, Final
 
 import structlog
 
+from coord.common.durations import backoff
 from coord.core.base.request import Event
-from coord.durations import backoff
-from coord.history.history import History
-from coord.history.store import Store
+from coord.node.history.history import History
+from coord.node.history.store import Store
+from coord.node.rpc.server import RpcServer
+from coord.node.runtime.parts import Part
 from coord.replication.host.replicator import PySyncObjReplicator
-from coord.rpc.server import RpcServer
-from coord.runtime.parts import Part
-from coord.values.errors import StoreReplacedError
-from coord.values.front import Values
-from coord.values.port import ValueStore
-from coord.wal.errors import SyncFailedError
+from coord.storage.values.errors import StoreReplacedError
+from coord.storage.values.front import Values
+from coord.storage.values.port import ValueStore
+from coord.storage.wal.errors import SyncFailedError
 
 _POLL_S: Final = 0.05
 _FIRST_PAUSE_S: Final = 5.0

@@ -19,7 +19,7 @@ import math
 from collections.abc import Collection
 from random import Random
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

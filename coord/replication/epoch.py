@@ -15,8 +15,8 @@ from __future__ import annotations
 import hashlib
 from typing import Final
 
-from coord.records import NamedTuple
-from coord.wal import Founders, JoinState, Standing
+from coord.common.records import NamedTuple
+from coord.storage.wal import Founders, JoinState, Standing
 
 RANDOM_BITS: Final = 29  # of an incarnation, below the Unix time in seconds
 

@@ -12,7 +12,7 @@ import secrets
 from collections.abc import Collection
 from typing import Final
 
-from coord.records import NamedTuple
+from coord.common.records import NamedTuple
 
 KEY_CHARS: Final = 64  # of the hexadecimal text
 

@@ -19,7 +19,7 @@ from typing import NoReturn
 
 import msgpack
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.errors import InvariantError
 from coord.replication.port import (
     AddLearner,

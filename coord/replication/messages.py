@@ -41,7 +41,7 @@ from typing import Any, Final, NoReturn, TypeGuard
 
 from coord.replication.entry_kinds import MEMBERS
 from coord.replication.membership import decode_members
-from coord.values.search import MAX_KEYS
+from coord.storage.values.search import MAX_KEYS
 
 Message = dict[str, Any]
 

@@ -12,8 +12,8 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
-from coord.records import dataclass
-from coord.values.front import Values
+from coord.common.records import dataclass
+from coord.storage.values.front import Values
 
 OnKey = Callable[[bytes], None]
 

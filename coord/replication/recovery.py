@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.entry_kinds import NO_OP
 from coord.replication.errors import SnapshotUnusableError
 from coord.replication.membership import Membership, decode_members, membership
 from coord.replication.port import Member
 from coord.replication.storage.writes import Entry
-from coord.wal import Founders, SnapshotMeta, StorageDamagedError
+from coord.storage.wal import Founders, SnapshotMeta, StorageDamagedError
 
 BASE_COMMAND = NO_OP  # the command of a base is never applied or sent
 

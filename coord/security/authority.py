@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, name_of_node
 
 AUTHORITY_DAYS: Final = 3650

@@ -16,11 +16,11 @@ from dataclasses import field, fields, replace
 from pathlib import Path
 from typing import Any, Final
 
-from coord.records import dataclass
+from coord.common.records import dataclass
+from coord.common.textfiles import parse_toml, read_text
 from coord.security.identity import NODE_NAME
 from coord.security.private_files import exposure_advice, is_exposed, replace_file
 from coord.security.tokens import fingerprint_in, fingerprints_in
-from coord.textfiles import parse_toml, read_text
 
 TOKEN_VARIABLE: Final = "COORD_TOKEN"
 FILE_VARIABLE: Final = "COORD_CREDENTIALS"

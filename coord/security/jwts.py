@@ -16,9 +16,9 @@ import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509 import load_pem_x509_certificate
 
-from coord.records import dataclass
+from coord.common.records import dataclass
+from coord.common.textfiles import read_text
 from coord.security.downloads import download
-from coord.textfiles import read_text
 
 MAX_CHARS: Final = 8_192
 _LEEWAY_S: Final = 60

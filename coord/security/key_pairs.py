@@ -6,8 +6,8 @@ import ssl
 import tempfile
 from pathlib import Path
 
+from coord.common.textfiles import read_pem
 from coord.security.private_files import replace_file
-from coord.textfiles import read_pem
 
 
 def load_key_pair(context: ssl.SSLContext, certificate: Path, key: Path) -> None:

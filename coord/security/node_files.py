@@ -23,14 +23,14 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from coord.records import dataclass
+from coord.common.records import dataclass
+from coord.common.textfiles import read_pem
 from coord.security.bundle import Trusted, ends_at, pem_of, read_bundle, trusted_at
 from coord.security.chains import trust_path
 from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, identity_in
 from coord.security.key_pairs import load_key_pair
 from coord.security.private_files import exposure_advice, is_exposed
 from coord.security.tls_support import handshake_problem, path_problem
-from coord.textfiles import read_pem
 
 ROOTS_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "node.crt"

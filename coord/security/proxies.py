@@ -13,7 +13,7 @@ from dataclasses import field
 from typing import Final
 from urllib.parse import unquote
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 # The first variable that is set counts, even if it is empty. gRPC ignores upper-case spellings.
 _PROXY_VARIABLES: Final = ("grpc_proxy", "https_proxy", "http_proxy")

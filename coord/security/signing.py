@@ -18,6 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from coord.common.textfiles import read_pem
 from coord.security.authority import Authority
 from coord.security.identity import Holder, Identity
 from coord.security.node_files import (
@@ -30,7 +31,6 @@ from coord.security.node_files import (
     is_tls_secret,
 )
 from coord.security.private_files import PUBLIC, replace_file
-from coord.textfiles import read_pem
 
 RENEW_IN_LAST: Final = 1 / 3
 """The part of its time in which a certificate is renewed."""

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 if TYPE_CHECKING:
     from cryptography import x509  # loading it takes longer than all that happens here

@@ -19,16 +19,16 @@ from agentnode.config import DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
 from agentnode.sdk.connections import provided, provided_workers
-from coord.channels import served_in_process
 from coord.client import Client, Credentials
 from coord.client.name_lists import name_list
 from coord.client.transport.stand_in import StandIn, standing_in
+from coord.common.durations import to_seconds
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.durations import to_seconds
+from coord.node.rpc.server import RpcServer, ServerSettings
+from coord.node.runtime.cluster_clock import ClusterClock
 from coord.replication.host.local import LocalReplicator
 from coord.replication.port import Role
-from coord.rpc.server import RpcServer, ServerSettings
-from coord.runtime.cluster_clock import ClusterClock
+from coord.security.channels import served_in_process
 from coord.security.tokens import TokenKind, new_token
 from coord.testing import lives
 from coord.testing.crashes import Crashes

@@ -9,9 +9,9 @@ from functools import cache
 from typing import Any, TypeVar
 
 from agentnode.replay.scope import current_step, inherit_step
+from coord.common.tracing.active import active_tracer
 from coord.testing.transport import InMemoryChannel, Pairs
 from coord.testing.virtual_time import VirtualTime
-from coord.tracing.active import active_tracer
 
 _T = TypeVar("_T")
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
-from coord import clock
+from coord.common import clock
 
 # The real time for which the clock stands still for threads, and for sockets: nobody can tell
 # whether an answer will come on those.

@@ -22,8 +22,8 @@ from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
 from agentnode.runners.in_process import RegistryRunner, in_task
 from agentnode.worker.worker import Worker, WorkerClient
-from coord.channels import served_in_process
 from coord.client import Client, CoordError, Credentials
+from coord.security.channels import served_in_process
 from coord.testing import lives
 from coord.testing.crashes import Crashes, Exposed, ExposedTasks
 from coord.testing.replays import Replays

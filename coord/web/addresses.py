@@ -12,7 +12,7 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from coord.client.transport.errors import CoordError
-from coord.ratelimit import Rates
+from coord.common.ratelimit import Rates
 from coord.web.errors import busy
 
 # Below the nodes' limits for one host, which all logins through this process share.

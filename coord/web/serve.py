@@ -15,7 +15,7 @@ from coord.client.transport.errors import CoordError, UnavailableError
 from coord.client.transport.roots import Speaks, greet, roots_of
 from coord.localcluster.web import CONTROL_VARIABLE
 from coord.node.connections import allow_many_files, max_client_connections
-from coord.runtime.logs import Format, set_up_logs
+from coord.node.runtime.logs import Format, set_up_logs
 from coord.security.tokens import fingerprint_in
 from coord.web.server import serving
 from coord.web.settings import WebSettings

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import structlog
 
+from coord.common.textfiles import read_pem
 from coord.security.credentials import Credentials, CredentialsSource, Origin
 from coord.security.key_pairs import load_key_pair
 from coord.security.tokens import fingerprints_in
-from coord.textfiles import read_pem
 
 _log = structlog.get_logger("coord.web")
 

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Any, Literal, Protocol, Self, TypeVar
 
-from coord.durations import Duration
+from coord.common.durations import Duration
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle, depth_with, needed_by
 from coord.workflow.canonical import in_order

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import field
 
+from coord.common.records import dataclass
 from coord.pb import workflow_pb2 as pb
-from coord.records import dataclass
 from coord.workflow.digest import digest_of
 from coord.workflow.problems import Problem
 

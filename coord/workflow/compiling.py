@@ -11,9 +11,9 @@ import binascii
 from collections.abc import Callable
 from typing import Any, Final
 
+from coord.common.task_options.table import OPTIONS
 from coord.pb import scheduling_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
-from coord.task_options.table import OPTIONS
 from coord.workflow.canonical import arranged
 from coord.workflow.checks import graph_problems
 from coord.workflow.computed import drop_stand_ins, read_keys, take_computed

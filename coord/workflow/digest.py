@@ -5,8 +5,8 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final
 
+from coord.common.task_options.table import OPTIONS
 from coord.pb import workflow_pb2 as pb
-from coord.task_options.table import OPTIONS
 
 DIGEST_LENGTH: Final = 64
 _ADVISORY: Final = tuple(one.name for one in OPTIONS if one.advisory)

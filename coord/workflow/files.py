@@ -18,7 +18,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from coord import textfiles
+from coord.common import textfiles
 from coord.workflow.bundle import Bundle, depth_with
 from coord.workflow.compiling import read_definition
 from coord.workflow.digest import DIGEST_LENGTH

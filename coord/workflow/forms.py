@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, create_model
 from pydantic_core import PydanticCustomError
 
-from coord.durations import to_ms
-from coord.task_options.option import Option
-from coord.task_options.table import OPTIONS
+from coord.common.durations import to_ms
+from coord.common.task_options.option import Option
+from coord.common.task_options.table import OPTIONS
 from coord.workflow.problems import shown
 from coord.workflow.requirements import requirement_of
 

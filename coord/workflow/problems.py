@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import Final
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 Path = tuple[str | int, ...]
 """The place of a value in a definition: ("nodes", "plan", "after", 0)."""

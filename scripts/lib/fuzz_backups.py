@@ -18,14 +18,14 @@ from zlib import crc32
 import msgpack
 import zstandard
 
-from coord.backup.encryption import BackupKey
-from coord.backup.errors import BackupError
-from coord.backup.format import BackupReader
-from coord.backup.manifest import QUORUM, Manifest, Summary, to_json
 from coord.cli.cluster.restore import warnings_for
-from coord.codec.snapshot import decode_snapshot
 from coord.core.machine import Machine
-from coord.recovery.verify import verify
+from coord.node.codec.snapshot import decode_snapshot
+from coord.node.recovery.verify import verify
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.format import BackupReader
+from coord.storage.backup.manifest import QUORUM, Manifest, Summary, to_json
 
 _GOLDEN: Final = Path(__file__).resolve().parents[2] / "tests" / "golden"
 _KEY: Final = BackupKey(bytes(range(32)))

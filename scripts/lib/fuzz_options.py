@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from itertools import islice, pairwise
 from typing import Final
 
+from coord.common.cron import CronError, calendar_of, check_cron, normal_form
 from coord.core.base.bounds import validate_name
 from coord.core.base.limits import LIMITS
 from coord.core.tasks.computed import AFFINITY, CONCURRENCY, DELAY, FAIRNESS
 from coord.core.tasks.declared.arguments import parse_payload, read_payload
 from coord.core.tasks.declared.records import ArgumentOption, ArgumentStep, Binding, Parameter
-from coord.cron import CronError, calendar_of, check_cron, normal_form
 
 _NOW_MS: Final = 1_792_888_200_000  # half an hour before Europe's clocks go back
 _A: Final = ArgumentStep(("a",))

@@ -13,8 +13,8 @@ from agentnode.offline.compare import compare
 from agentnode.offline.text import replay_text
 from coord.client.runs.files import decode_recording
 from coord.client.runs.recordings import Recording, RecordingError
+from coord.common.textfiles import TextFileError, decode
 from coord.testing.virtual_time import VirtualTime
-from coord.textfiles import TextFileError, decode
 from tests.support import exported_app
 
 _GOLDEN: Final = Path(__file__).parents[2] / "tests/golden/run_v1.json"

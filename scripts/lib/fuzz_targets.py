@@ -10,23 +10,25 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from zlib import crc32
 
-from coord.codec.commands import decode_request
-from coord.codec.envelope import (
+from coord.core.base.table import SnapshotFormatError
+from coord.core.machine import Machine
+from coord.core.workflows.definitions.validation import check_definition
+from coord.node.codec.commands import decode_request
+from coord.node.codec.envelope import (
     EnvelopeItem,
     NamespacedItem,
     decode_envelope,
     encode_envelope,
     to_batch,
 )
-from coord.codec.errors import CodecError, SnapshotDamagedError
-from coord.codec.kinds import ROWS
-from coord.codec.principal import principal_in
-from coord.codec.snapshot import decode_snapshot
-from coord.codec.validate import validate
-from coord.codec.workflows.definitions import definition_in
-from coord.core.base.table import SnapshotFormatError
-from coord.core.machine import Machine
-from coord.core.workflows.definitions.validation import check_definition
+from coord.node.codec.errors import CodecError, SnapshotDamagedError
+from coord.node.codec.kinds import ROWS
+from coord.node.codec.principal import principal_in
+from coord.node.codec.snapshot import decode_snapshot
+from coord.node.codec.validate import validate
+from coord.node.codec.workflows.definitions import definition_in
+from coord.node.rpc.credentials import credentials_in, secret_hash_in
+from coord.node.runtime.errors import CallError
 from coord.replication.peers.frames import FrameError, FrameReader, frame_header, pack, unpack
 from coord.replication.peers.handshake import (
     Hello,
@@ -36,20 +38,18 @@ from coord.replication.peers.handshake import (
     encode_hello,
     encode_welcome,
 )
-from coord.rpc.credentials import credentials_in, secret_hash_in
-from coord.runtime.errors import CallError
 from coord.security.identity import identity_in
 from coord.security.jwts import JwtChecker, JwtError, JwtRules
 from coord.security.passwords import check_hash
 from coord.security.tokens import TokenKind, new_token, token_in
-from coord.wal.format import (
+from coord.storage.wal.format import (
     SEGMENT_HEADER_BYTES,
     UnknownFormatError,
     decode_record,
     decode_segment_header,
 )
-from coord.wal.snapshot_format import SnapshotDecoder
-from coord.wal.snapshot_format import SnapshotFormatError as ContainerError
+from coord.storage.wal.snapshot_format import SnapshotDecoder
+from coord.storage.wal.snapshot_format import SnapshotFormatError as ContainerError
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
 from scripts.lib import fuzz_backups, fuzz_options, fuzz_runs, fuzz_web

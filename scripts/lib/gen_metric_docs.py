@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from prometheus_client import CollectorRegistry
 
 from agentnode.process.metrics import WorkerMetrics
-from coord.metrics.cluster import CLUSTER
-from coord.metrics.exporter import UNNAMED, UNNAMED_AGE
-from coord.metrics.families import Family
-from coord.metrics.groups import Group
-from coord.metrics.named import GROUPS
-from coord.metrics.node import NODE
-from coord.metrics.requests import REQUESTS
+from coord.node.metrics.cluster import CLUSTER
+from coord.node.metrics.exporter import UNNAMED, UNNAMED_AGE
+from coord.node.metrics.families import Family
+from coord.node.metrics.groups import Group
+from coord.node.metrics.named import GROUPS
+from coord.node.metrics.node import NODE
+from coord.node.metrics.requests import REQUESTS
 
 INTRODUCTION = """\
 # Metrics

@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from coord.common.task_options.option import Option
 from coord.core.base.limits import LIMITS
 from coord.pb import scheduling_pb2, task_spec_pb2
-from coord.task_options.option import Option
 from scripts.lib.formatting import ROOT, formatted
 
 SOURCE = "proto/coord/v1/task_options.toml"
@@ -48,7 +48,7 @@ TABLE = '''"""Every task option, in the order of the command line's help."""
 # ruff: noqa: E501
 
 from typing import Final
-from coord.task_options.option import Option
+from coord.common.task_options.option import Option
 
 # fmt: off
 OPTIONS: Final = (
@@ -273,7 +273,7 @@ def modules() -> dict[Path, str]:
     options = [_option(name, keys) for name, keys in source["options"].items()]
     public = [one for one in options if one.type != "needs"]
     texts = {
-        "coord/task_options/table.py": _table(_ordered(public, source["order"]["help"])),
+        "coord/common/task_options/table.py": _table(_ordered(public, source["order"]["help"])),
         "coord/client/task_spec.py": _client(public),
         "coord/core/tasks/spec.py": _core([o for o in options if not o.in_needs], source["order"]),
     }

@@ -125,7 +125,7 @@ def test_a_missing_path_is_found() -> None:
 
 
 def test_a_folder_is_looked_for_in_the_room_of_its_row_only() -> None:
-    row = "| `coord.rpc` | `services/`, `gone/` | – |"
+    row = "| `coord.node.rpc` | `services/`, `gone/` | – |"
     assert missing_paths(row) == ["gone/"]
     assert missing_paths("`services/`") == ["services/"]
 
@@ -136,11 +136,11 @@ def test_a_missing_module_is_found() -> None:
 
 def test_a_room_that_is_missing_new_or_different_is_found() -> None:
     table = rooms_table(LAYERS)
-    without = {room: names for room, names in table.items() if room != "coord.codec"}
-    wider = table | {"coord.codec": table["coord.codec"] | {"coord.rpc"}}
+    without = {room: names for room, names in table.items() if room != "coord.node.codec"}
+    wider = table | {"coord.node.codec": table["coord.node.codec"] | {"coord.node.rpc"}}
     other = table | {"coord.gone": frozenset()}
-    assert [text.split(":")[0] for text in differences(without)] == ["coord.codec"]
-    assert [text.split(":")[0] for text in differences(wider)] == ["coord.codec"]
+    assert [text.split(":")[0] for text in differences(without)] == ["coord.node.codec"]
+    assert [text.split(":")[0] for text in differences(wider)] == ["coord.node.codec"]
     assert [text.split(":")[0] for text in differences(other)] == ["coord.gone"]
 
 

@@ -34,8 +34,8 @@ OPTIONAL = {
         "coord.integrations.openai_agents",
         "coord.integrations.chat.frameworks.openai_agents",
     },
-    "boto3": {"coord.backup.s3"},
-    "botocore": {"coord.backup.s3"},
+    "boto3": {"coord.storage.backup.s3"},
+    "botocore": {"coord.storage.backup.s3"},
     "distributed": {"coord.integrations.dask"},
     "langchain-core": {
         "coord.integrations.langgraph",
@@ -45,7 +45,7 @@ OPTIONAL = {
     "mcp": {"coord.integrations.mcp"},
     "ormsgpack": {"coord.integrations.langgraph"},
     "openai": {"coord.integrations.openai_agents"},
-    "opentelemetry": {"coord.tracing.export", "coord.tracing.spans"},
+    "opentelemetry": {"coord.common.tracing.export", "coord.common.tracing.spans"},
     "pydantic-ai": {
         "coord.integrations.pydantic_ai",
         "coord.integrations.chat.frameworks.pydantic_ai",

@@ -1,4 +1,4 @@
-"""Files that users supply are read through `coord.textfiles`, and in no other way."""
+"""Files that users supply are read through `coord.common.textfiles`, and in no other way."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ EXEMPT = {
     "chaos.stock.node": "a configuration that the harness writes",
     "chaos.testbed": "logs and devices",
     "chaos.workloads.journal": "what its handlers write",
-    "coord.backup.directory": "backups, which are binary and streamed",
+    "coord.storage.backup.directory": "backups, which are binary and streamed",
     "coord.cli.keys.guard": "/proc",
     "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.new": "templates in the package",
-    "coord.cron": "the zone files of the tzdata package",
+    "coord.common.cron": "the zone files of the tzdata package",
     "coord.demo": "the standard library, and its own report",
     "coord.integrations.dask.plugin": "the error message of its own worker",
-    "coord.wal": "the data directory",
+    "coord.storage.wal": "the data directory",
     "coord.localcluster": "its own state, logs and /proc",
     "coord.node.wiping": "its own marker",
-    "coord.node.dev": "its own layout",
-    "coord.runtime.machine_memory": "/proc and /sys",
+    "coord.localcluster.dev": "its own layout",
+    "coord.node.runtime.machine_memory": "/proc and /sys",
     "coord.security.credentials": "checks the mode of the open file, then passes it to the reader",
     "coord.security.key_pairs": "OpenSSL accepts only paths",
-    "coord.textfiles": "the reader",
+    "coord.common.textfiles": "the reader",
     "coord.workflow.sandbox": "a pipe from the parent process, and /proc",
 }
 SUSPECT = re.compile(
@@ -94,7 +94,9 @@ def test_only_the_reader_reads_files() -> None:
         for name, reads in [(module_name(path), reads_in(path.read_text(encoding="utf-8")))]
         if reads
     }
-    assert not found, "use coord.textfiles or, if no user supplies the file, add it to EXEMPT"
+    assert not found, (
+        "use coord.common.textfiles or, if no user supplies the file, add it to EXEMPT"
+    )
 
 
 @pytest.mark.parametrize(

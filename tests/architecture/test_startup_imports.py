@@ -12,9 +12,9 @@ import pytest
 
 import agentnode
 from bench.profiling.startup import PROGRAMS, ROOT
-from coord.rpc.version import VERSION
+from coord.node.rpc.version import VERSION
 
-SERVER = {"coord.core", "coord.rpc", "cryptography", "prometheus_client"}
+SERVER = {"coord.core", "coord.node.rpc", "cryptography", "prometheus_client"}
 UNWANTED = {
     "coord --help": {*SERVER, "grpc", "asyncio", "rich", "coord.client", "coord.cli.tasks"},
     "import agentnode": {*SERVER, "grpc", "asyncio", "pydantic", "importlib.metadata"},
@@ -44,7 +44,7 @@ def python(*arguments: str) -> subprocess.CompletedProcess[str]:
 def test_a_process_loads_only_what_it_needs(name):
     trace = python("-v", *PROGRAMS[name]).stderr
     loaded = set(re.findall(r"^import '([\w.]+)'", trace, re.MULTILINE))
-    assert "coord.moved" in loaded
+    assert "coord.common.moved" in loaded
     assert not loaded & (UNWANTED[name] | RARELY_NEEDED)
 
 

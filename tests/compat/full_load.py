@@ -10,6 +10,7 @@ from typing import Any
 
 from varied_load import QUEUES, Load, Made
 
+# This also runs against earlier releases, so it uses their import paths.
 from coord.codec.envelope import NamespacedItem
 from coord.codec.kinds import CommandKind as Kind
 from coord.pb import (

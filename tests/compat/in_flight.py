@@ -19,6 +19,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+# This also runs against earlier releases, so it uses their import paths.
 from agentnode import (
     Agent,
     Context,

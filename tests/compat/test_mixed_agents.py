@@ -85,7 +85,7 @@ async def test_agents_take_turns(
     agents: list[AnyAgent], levels: tuple[int, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each turn has a feature level, adds new tasks, and retries all earlier ones."""
-    monkeypatch.setattr("coord.runtime.level_keeper.LevelKeeper.lead", lambda _: None)
+    monkeypatch.setattr("coord.node.runtime.level_keeper.LevelKeeper.lead", lambda _: None)
     orders: list[Order] = []
     async with local_node() as node, Client(node.address) as client:
         for turn, level in enumerate(levels):

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from agentnode.replay.snapshots import loaded
-from coord.moved import current_path
+from coord.common.moved import current_path
 from tests.support.old_build import ROOT
 
 RELEASED = (

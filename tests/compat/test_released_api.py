@@ -20,7 +20,7 @@ from agentnode import AsyncTaskContext, Registry, TaskContext, WorkerConfig
 from agentnode.replay.calls import effect_of
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
 from coord.localcluster.cluster import DEFAULT_BASE_PORT
-from coord.node.dev import DEFAULT_NODES
+from coord.localcluster.dev import DEFAULT_NODES
 from coord.testing import LocalCluster
 from tests.compat import api_tool
 from tests.compat.api_tool import Record

@@ -19,10 +19,10 @@ from coord.core.journal.queries import journal_of
 from coord.core.machine import Machine
 from coord.core.tasks.records import serial_of
 from coord.node.node import Hardware
-from coord.recovery.backups import restore_file
-from coord.recovery.recover import count_missing_values
-from coord.recovery.seed import Target
-from coord.recovery.stopped import open_stopped
+from coord.node.recovery.backups import restore_file
+from coord.node.recovery.recover import count_missing_values
+from coord.node.recovery.seed import Target
+from coord.node.recovery.stopped import open_stopped
 from tests.compat import in_flight, log_tool
 from tests.compat.in_flight import IN_A_BLOB, ON_DISK, serving, translate, until, working
 from tests.support.secure_nodes import CLUSTER

@@ -13,9 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from coord.codec.kinds import KIND_LEVEL, CommandKind
-from coord.codec.principal import principal_in
-from coord.codec.values import plain_of
 from coord.core.base.build import COMPILED
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import VALUES_LEVEL, Ref, Value
@@ -24,6 +21,9 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.invariants import check_state
 from coord.core.journal.queries import journal_of
 from coord.core.machine import Machine
+from coord.node.codec.kinds import KIND_LEVEL, CommandKind
+from coord.node.codec.principal import principal_in
+from coord.node.codec.values import plain_of
 from tests.compat import log_tool
 from tests.support.core_rows import read_rows
 from tests.support.old_build import NEW, Build

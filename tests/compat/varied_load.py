@@ -11,6 +11,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+# This also runs against earlier releases, so it uses their import paths.
 from coord.codec.envelope import EnvelopeItem
 from coord.codec.kinds import CommandKind as Kind
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from coord.backup.destination import SUFFIX
 from coord.localcluster.ports import port_is_free
 from coord.security.proxies import proxy_for
+from coord.storage.backup.destination import SUFFIX
 from tests.support.containers import DEPLOY, Container, output_of, run_script, stop_all, tool
 from tests.support.pages import Page, Shell
 from tests.support.ports import free_port

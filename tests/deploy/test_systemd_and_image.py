@@ -12,8 +12,8 @@ from string import Template
 import pytest
 
 from coord.client import Client
-from coord.provision.cluster import create
-from coord.provision.layout import ClusterPlan, NodePlan
+from coord.node.provision.cluster import create
+from coord.node.provision.layout import ClusterPlan, NodePlan
 from tests.support.containers import DEPLOY, ROOT, Container, output_of, stop_all, tool
 from tests.support.ports import free_ports
 

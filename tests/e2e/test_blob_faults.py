@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client
+from coord.common.pointers import CHUNK_BYTES
 from coord.localcluster import LocalCluster
-from coord.pointers import CHUNK_BYTES
 from tests.support.agent_processes import agent
 from tests.support.faults import endpoints
 from tests.support.waiting import eventually

@@ -15,9 +15,9 @@ from urllib.parse import urlencode, urlsplit
 
 import pytest
 
-from coord.channels import served_in_process
 from coord.client import Client, Credentials, TaskSpec
 from coord.localcluster import free_base_port
+from coord.security.channels import served_in_process
 from coord.testing.transport import InMemoryChannel
 from tests.support.browser import Tab, chromium
 from tests.support.coord_command import bare_environment

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client
-from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.machine import Machine
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
+from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.node.node import EXIT_FATAL
-from coord.wal import OsFileSystem, SnapshotStore
+from coord.storage.wal import OsFileSystem, SnapshotStore
 from tests.support.faults import (
     STEADY,
     config_of,

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from coord.backup.encryption import BackupKey
-from coord.backup.locations import open_backup
-from coord.history.search import list_runs
-from coord.history.store import Store
-from coord.history.terms import Filter
-from coord.recovery.verify import checked_history, load_state
+from coord.node.history.search import list_runs
+from coord.node.history.store import Store
+from coord.node.history.terms import Filter
+from coord.node.recovery.verify import checked_history, load_state
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.locations import open_backup
 from tests.support.backups import MANIFEST, backup_of_tasks, verified
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish

@@ -10,11 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from coord.codec.envelope import EnvelopeItem, LogItem, NamespacedItem, encode_envelope, to_batch
-from coord.codec.kinds import KIND_LEVEL, CommandKind
-from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
+from coord.node.codec.envelope import (
+    EnvelopeItem,
+    LogItem,
+    NamespacedItem,
+    encode_envelope,
+    to_batch,
+)
+from coord.node.codec.kinds import KIND_LEVEL, CommandKind
+from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
 from tests.support.codec_samples import LATER_FIELDS, LATER_FIELDS_5, SAMPLES, bytes_of
 from tests.support.core_machine import new_machine
 from tests.support.row_source import ListSource, NamedRow

@@ -9,7 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from chaos.sim.disk import SimDisk
-from coord.wal import Entry, SnapshotMeta, SnapshotStore, Vote, VoteFile, WriteAheadLog
+from coord.storage.wal import Entry, SnapshotMeta, SnapshotStore, Vote, VoteFile, WriteAheadLog
 
 GOLDEN = Path(__file__).parent / "journal_v1"
 LATER = Path(__file__).parent / "journal_v2"  # what is written otherwise since

@@ -13,13 +13,13 @@ import grpc.aio
 import pytest
 
 from coord.core.base.limits import LIMITS
+from coord.node.rpc.status import reason_in
+from coord.node.rpc.streams import answer_room
+from coord.node.rpc.streams import calls as call_stream
 from coord.pb import common_pb2, task_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb import stream_pb2 as pb
 from coord.replication.port import Member
-from coord.rpc.status import reason_in
-from coord.rpc.streams import answer_room
-from coord.rpc.streams import calls as call_stream
 from tests.support.lone_node import lone_node
 from tests.support.rpc import FollowerReplicator, LocalNode, Stubs, local_node, refused
 from tests.support.waiting import eventually
@@ -151,7 +151,7 @@ async def test_small_calls_do_not_wait_for_large_answers() -> None:
 
 
 def _key(key: bytes) -> Any:
-    from coord.codec.kv import range_of
+    from coord.node.codec.kv import range_of
 
     return range_of(etcd.RangeRequest(key=key))
 

@@ -18,12 +18,12 @@ import boto3
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from coord.backup import s3 as s3_module
-from coord.backup.encryption import create_key
-from coord.backup.errors import BackupError, BackupExistsError
-from coord.backup.listing import list_backups
-from coord.backup.locations import open_destination
 from coord.client import Client
+from coord.storage.backup import s3 as s3_module
+from coord.storage.backup.encryption import create_key
+from coord.storage.backup.errors import BackupError, BackupExistsError
+from coord.storage.backup.listing import list_backups
+from coord.storage.backup.locations import open_destination
 from tests.support.backups import real_nodes, verified
 from tests.support.fake_s3 import use_s3_at
 from tests.support.ports import free_port

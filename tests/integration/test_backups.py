@@ -11,8 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from coord.backup.errors import BackupError
-from coord.backup.listing import list_backups
 from coord.client import (
     BackupFailedError,
     Client,
@@ -26,12 +24,14 @@ from coord.core.batch import Batch, Request
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.node.node import Hardware
+from coord.node.recovery.backups import restore_file
+from coord.node.recovery.offline_backup import back_up_directory
+from coord.node.recovery.seed import Target
+from coord.node.rpc.streams.backup import PATH
+from coord.node.runtime.state_copy import Pace
 from coord.pb import backup_pb2 as pb
-from coord.recovery.backups import restore_file
-from coord.recovery.offline_backup import back_up_directory
-from coord.recovery.seed import Target
-from coord.rpc.streams.backup import PATH
-from coord.runtime.state_copy import Pace
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.listing import list_backups
 from tests.support.backup_files import restore_into, write_backup
 from tests.support.backups import real_nodes, verified
 from tests.support.core_machine import new_machine

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from coord import clock
 from coord.client import (
     ClaimedTask,
     Client,
@@ -24,6 +23,7 @@ from coord.client import (
     Work,
     sync,
 )
+from coord.common import clock
 from tests.support.cut_link import link_to
 from tests.support.ports import free_port
 from tests.support.rpc import LocalNode, local_node

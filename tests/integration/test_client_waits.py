@@ -20,11 +20,11 @@ from coord.client import (
 from coord.client.tasks.waiting import WAIT_CHUNK, Waiting
 from coord.client.transport.retry import Deadline
 from coord.core.base.limits import LIMITS
+from coord.node.rpc import paging
+from coord.node.rpc.services import context as backend
+from coord.node.rpc.services.tasks import waits
 from coord.pb import task_pb2 as pb
 from coord.replication.port import Member
-from coord.rpc import paging
-from coord.rpc.services import context as backend
-from coord.rpc.services.tasks import waits
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node
 from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually

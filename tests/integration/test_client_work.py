@@ -23,9 +23,9 @@ from coord.client import (
 from coord.client.session import Session
 from coord.client.types import ClaimedTask
 from coord.core.base.names import in_default
+from coord.node.rpc.call import Call
 from coord.pb.task_pb2 import ClaimRequest
 from coord.replication.port import Member, Role
-from coord.rpc.call import Call
 from tests.support.cut_link import link_to
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
 from tests.support.virtual_time import now_s, on_virtual_time

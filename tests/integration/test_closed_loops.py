@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from coord.channels import aio_channel
 from coord.localcluster import free_base_port
+from coord.security.channels import aio_channel
 
 pytestmark = pytest.mark.integration
 

@@ -15,17 +15,17 @@ import zstandard
 from agentnode import Agent
 from coord.client import Client, FailedPreconditionError, HeartbeatItem, InvalidArgumentError
 from coord.client.transport import compression
-from coord.codec.commands import decode
-from coord.codec.compressed import MAX_PLAIN_BYTES
-from coord.codec.tasks.commands import TaskKind
+from coord.common.pointers import CHUNK_BYTES
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import PLAIN, ZSTD, key_of
 from coord.core.batch import Batch, Request
+from coord.node.codec.commands import decode
+from coord.node.codec.compressed import MAX_PLAIN_BYTES
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.rpc.compressed import MAX_BYTES_A_TURN, CompressionCheck
+from coord.node.runtime.errors import CallError
 from coord.pb import cluster_pb2
 from coord.pb import task_pb2 as pb
-from coord.pointers import CHUNK_BYTES
-from coord.rpc.compressed import MAX_BYTES_A_TURN, CompressionCheck
-from coord.runtime.errors import CallError
 from coord.testing import LocalCluster
 from tests.support.core_machine import new_machine
 from tests.support.rpc import LocalNode, local_node, refused

@@ -11,7 +11,7 @@ import pytest
 from chaos.checkers.restore import Ledger, Observed, check_restore
 from chaos.checkers.result import CheckResult
 from chaos.run.disaster import run_disaster
-from coord.recovery import seed
+from coord.node.recovery import seed
 from tests.support.backup_files import restore_into
 from tests.support.disk_nodes import DiskNodes
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from coord.node.config import load_config
-from coord.provision.cluster import CREDENTIALS
+from coord.node.provision.cluster import CREDENTIALS
 from tests.support.coord_command import coord_here
 from tests.support.pages import Page
 from tests.support.secured_endpoint import secured_endpoint

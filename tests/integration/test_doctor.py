@@ -17,7 +17,7 @@ from coord.node import diagnosis
 from coord.node.diagnosis import PROBE_FILE, MachineInspector, measure_disk
 from coord.node.node import Hardware, Node
 from coord.security.credentials import Credentials, save_credentials
-from coord.wal.filesystem import AppendFile, OsFileSystem
+from coord.storage.wal.filesystem import AppendFile, OsFileSystem
 from tests.support.doctor import findings_of, has
 from tests.support.pages import Shell
 from tests.support.secure_nodes import SecureCluster

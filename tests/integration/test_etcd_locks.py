@@ -13,7 +13,6 @@ from typing import Any
 import grpc
 import pytest
 
-from coord.channels import aio_channel
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.pb import etcd_election_pb2 as election_pb
 from coord.pb import etcd_lock_pb2 as lock_pb
@@ -21,6 +20,7 @@ from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb.etcd_election_pb2_grpc import ElectionStub
 from coord.pb.etcd_lock_pb2_grpc import LockStub
 from coord.pb.etcd_rpc_pb2_grpc import KVStub, LeaseStub
+from coord.security.channels import aio_channel
 from tests.support.etcd import ETCD, etcd_server
 from tests.support.founded_cluster import founded_cluster
 from tests.support.rpc import WithMetadata, local_node

@@ -11,7 +11,7 @@ import pytest
 from coord.client.erasure import eraser
 from coord.client.erasure.planning import Selection
 from coord.replication.raft.snapshots.values import SnapshotValues
-from coord.wal.errors import DiskFullError
+from coord.storage.wal.errors import DiskFullError
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish, ids
 from tests.support.people import files_with

@@ -13,10 +13,10 @@ from coord.cli.exits import CommandError
 from coord.client import Client, CoordError, Stale
 from coord.client.erasure.eraser import Eraser
 from coord.client.erasure.planning import Selection
-from coord.history import copier, history
-from coord.history.search import list_runs
-from coord.history.terms import Filter
-from coord.values import front
+from coord.node.history import copier, history
+from coord.node.history.search import list_runs
+from coord.node.history.terms import Filter
+from coord.storage.values import front
 from tests.support.backup_files import restore_into
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish, ids

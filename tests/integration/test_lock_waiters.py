@@ -18,12 +18,12 @@ import pytest
 
 from bench.clients.waiters_process import Plan
 from coord.client import Client
+from coord.node.rpc.services import lock_leaving
+from coord.node.rpc.services.locks import LockService
+from coord.node.runtime import errors
+from coord.node.runtime.gc import ScheduledGc
 from coord.pb import common_pb2, lock_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.rpc.services import lock_leaving
-from coord.rpc.services.locks import LockService
-from coord.runtime import errors
-from coord.runtime.gc import ScheduledGc
 from tests.support.rpc import LocalNode, local_node, refused
 from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually

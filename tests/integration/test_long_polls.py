@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from coord.client import Client, ClientClosedError, CoordError, DeadlineError, TaskSpec
-from coord.rpc.dispatcher import Dispatcher
+from coord.node.rpc.dispatcher import Dispatcher
 from tests.support.rpc import local_node
 from tests.support.virtual_time import now_s, on_virtual_time
 

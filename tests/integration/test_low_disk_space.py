@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from coord.node.runtime.state_quota import DiskSpace
 from coord.pb import task_pb2
-from coord.runtime.state_quota import DiskSpace
 from tests.support.secure_nodes import secure_cluster
 from tests.support.waiting import eventually
 

@@ -16,9 +16,9 @@ import pytest
 
 from agentnode import Agent, Node
 from coord.client import Breaker, Budget, Client, NotFoundError, TaskSpec
-from coord.metrics import exporter, groups, named, pacing
-from coord.metrics.families import Gauge
-from coord.metrics.requests import waits_by_design
+from coord.node.metrics import exporter, groups, named, pacing
+from coord.node.metrics.families import Gauge
+from coord.node.metrics.requests import waits_by_design
 from coord.node.node import Node as ServerNode
 from coord.security.credentials import Credentials
 from tests.support.metrics import Exporting, Scrape, exporting_node, scrape

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 
-from coord.codec import commands
-from coord.codec.envelope import decode_envelope
-from coord.codec.kinds import CommandKind
+from coord.node.codec import commands
+from coord.node.codec.envelope import decode_envelope
+from coord.node.codec.kinds import CommandKind
 from coord.pb import task_pb2 as tasks
 from coord.replication.port import Member
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node

@@ -16,10 +16,10 @@ import pytest
 from google.protobuf.message import Message
 from structlog.testing import capture_logs
 
+from coord.common.ratelimit import BURST, INTERVAL_S
+from coord.node.rpc.streams import calls as call_stream
 from coord.pb import cluster_pb2, session_pb2, stream_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.ratelimit import BURST, INTERVAL_S
-from coord.rpc.streams import calls as call_stream
 from tests.support.garbage import STREAMS, UNARY_METHODS, code_of, garbage, methods
 from tests.support.lone_node import LoneNode, lone_node
 from tests.support.rpc import Stubs, local_node
@@ -178,7 +178,7 @@ async def test_a_bug_that_anybody_can_hit_does_not_fill_the_log(
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("a bug")
 
-    monkeypatch.setattr("coord.rpc.services.sessions.page_limit", broken)
+    monkeypatch.setattr("coord.node.rpc.services.sessions.page_limit", broken)
     began_s = now_s()
     with capture_logs() as entries:
         async with local_node() as running:

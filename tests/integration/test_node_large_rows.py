@@ -14,9 +14,9 @@ from typing import Any
 import grpc.aio
 import pytest
 
-from coord.codec.envelope import EnvelopeItem, encode_envelope
-from coord.codec.kinds import CommandKind as K
 from coord.core.base.limits import LIMITS
+from coord.node.codec.envelope import EnvelopeItem, encode_envelope
+from coord.node.codec.kinds import CommandKind as K
 from coord.node.config import load_config
 from coord.node.node import Node
 from coord.pb import cluster_pb2, session_pb2
@@ -25,7 +25,7 @@ from coord.replication.entry_kinds import NO_OP, REGULAR
 from coord.replication.host.boot import open_storage
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import AppendEntry, StoreJoinState, StoreVote, WriteOp
-from coord.wal import JoinState, OsFileSystem, SnapshotStore, Standing
+from coord.storage.wal import JoinState, OsFileSystem, SnapshotStore, Standing
 from tests.support.core_rows import read_rows
 from tests.support.ports import free_port
 from tests.support.rpc import Stubs
@@ -152,7 +152,7 @@ async def test_a_node_whose_snapshots_fail_says_so_and_goes_on(
     founder, _, client = address("n1")
     async with AsyncExitStack() as stack:
         with monkeypatch.context() as patched:
-            patched.setattr("coord.runtime.state_machine.SnapshotEncoder", fail)
+            patched.setattr("coord.node.runtime.state_machine.SnapshotEncoder", fail)
             node = await serve(stack, tmp_path / "n1", "n1", founder, snapshot_entries=100)
             stubs = Stubs(await stack.enter_async_context(grpc.aio.insecure_channel(client)))
             await eventually(lambda: node.server.leadership.is_leader)

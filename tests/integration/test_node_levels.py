@@ -8,8 +8,8 @@ from collections.abc import Mapping
 import grpc
 import pytest
 
-from coord.codec.kinds import KIND_LEVEL, CommandKind
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.node.codec.kinds import KIND_LEVEL, CommandKind
 from coord.pb import cluster_pb2 as pb
 from coord.replication.port import Role
 from tests.support.rpc import LocalNode, local_node, refused
@@ -118,7 +118,7 @@ async def test_a_command_of_a_later_level_is_refused_before_it_is_logged(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(
-        "coord.rpc.services.context.KIND_LEVEL", {**KIND_LEVEL, CommandKind.OPEN_SESSION: 1}
+        "coord.node.rpc.services.context.KIND_LEVEL", {**KIND_LEVEL, CommandKind.OPEN_SESSION: 1}
     )
     async with local_node(level=0) as node:
         code, reason, metadata, message = await refused(node.stubs.open_session())

@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator
 import grpc
 import pytest
 
+from coord.node.rpc.services import cluster as cluster_service
 from coord.pb import cluster_pb2, common_pb2, lock_pb2, session_pb2, task_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb.etcd_rpc_pb2 import PutRequest
 from coord.replication.background import AWAITED
-from coord.rpc.services import cluster as cluster_service
 from tests.support.rpc import LocalNode, local_node, refused, without_times
 from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually

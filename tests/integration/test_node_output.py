@@ -10,13 +10,13 @@ import grpc
 import grpc.aio
 import pytest
 
+from coord.node.rpc.services.tasks import output as output_service
+from coord.node.rpc.status import reason_in
+from coord.node.rpc.streams import output as output_stream
+from coord.node.runtime.output import kept
 from coord.pb import output_pb2 as pb
 from coord.pb import task_pb2 as tasks
 from coord.replication.port import Member, Role
-from coord.rpc.services.tasks import output as output_service
-from coord.rpc.status import reason_in
-from coord.rpc.streams import output as output_stream
-from coord.runtime.output import kept
 from tests.support.rpc import LocalNode, local_node, refused
 from tests.support.waiting import eventually
 from tests.support.worker import Worker, complete, submit

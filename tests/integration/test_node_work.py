@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from coord.core.base.names import in_default
+from coord.node.rpc.status import reason_in
+from coord.node.rpc.streams import work as work_stream
 from coord.pb import task_pb2 as tasks
 from coord.pb import work_pb2 as pb
 from coord.replication.port import Member
-from coord.rpc.status import reason_in
-from coord.rpc.streams import work as work_stream
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, without_times, work_streams
 from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually

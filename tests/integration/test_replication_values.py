@@ -12,9 +12,9 @@ from coord.replication.election import ElectionTimes
 from coord.replication.engine.evicted import can_evict
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicaSettings
-from coord.values.errors import ValueUnavailableError
-from coord.values.front import Values
-from coord.values.sqlite import FILE_NAME, SqliteStore
+from coord.storage.values.errors import ValueUnavailableError
+from coord.storage.values.front import Values
+from coord.storage.values.sqlite import FILE_NAME, SqliteStore
 from tests.support.replication import RealCluster
 from tests.support.value_machine import DROP, ValueMachine, key_of, value_of
 from tests.support.waiting import eventually

@@ -11,8 +11,8 @@ import pytest
 from coord.replication.errors import ApplyFailedError
 from coord.replication.port import OutcomeUnknownError, ReplicationError, Role, WriteBlockedError
 from coord.replication.settings import ReplicaSettings
-from coord.wal import OsFileSystem, SyncFailedError
-from coord.wal.filesystem import AppendFile
+from coord.storage.wal import OsFileSystem, SyncFailedError
+from coord.storage.wal.filesystem import AppendFile
 from tests.support.faults import SmallDisk
 from tests.support.replication import RealCluster
 from tests.support.waiting import eventually

@@ -10,7 +10,7 @@ from agentnode import Agent, Context
 from agentnode.errors import WorkerRefusedError
 from coord.client import Client, Credentials, PermissionDeniedError
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.runtime.driver import Driver
+from coord.node.runtime.driver import Driver
 from tests.support.coord_command import coord_here
 from tests.support.rpc import local_node
 from tests.support.secure_nodes import secure_cluster
@@ -41,7 +41,7 @@ def application():
 @pytest.mark.slow
 @pytest.mark.parametrize("level", [8, pytest.param(HIGHEST_LEVEL, marks=pytest.mark.long)])
 async def test_run_and_serve_on_a_secured_cluster(tmp_path, monkeypatch, capsys, level):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=level))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
     agent, job, flow, sent = application()
     run = partial(asyncio.to_thread, agent.run)
     async with secure_cluster(tmp_path) as cluster:

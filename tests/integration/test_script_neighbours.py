@@ -12,7 +12,7 @@ import pytest
 from agentnode import Agent, Context
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.hosting import host
-from coord.embedded.store import close_stores
+from coord.client.embedded_store import close_stores
 from coord.localcluster import free_base_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

@@ -20,7 +20,7 @@ from agentnode.hosting import host
 from agentnode.hosting.leaving import EffectTracker
 from agentnode.runners.loading import load_registry
 from coord.client import Client, JournalResult, JournalState, JournalWrite, TaskHandle
-from coord.embedded.store import close_stores
+from coord.client.embedded_store import close_stores
 from coord.localcluster import LocalCluster, free_base_port
 from tests.support.page_project import save_files
 from tests.support.pages import Page

@@ -15,9 +15,9 @@ from coord.client import (
 )
 from coord.client.transport import shared_waits
 from coord.client.transport.channel import Connection
-from coord.rpc.streams import calls
-from coord.values.errors import ValueUnavailableError
-from coord.values.front import Values
+from coord.node.rpc.streams import calls
+from coord.storage.values.errors import ValueUnavailableError
+from coord.storage.values.front import Values
 from tests.support.faults import endpoints, running_cluster
 from tests.support.rpc import local_node
 from tests.support.virtual_time import now_s, on_virtual_time

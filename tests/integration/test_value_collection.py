@@ -10,8 +10,8 @@ from random import Random
 import pytest
 
 from coord.client import NotFoundError
-from coord.pointers import CHUNK_BYTES
-from coord.values import front
+from coord.common.pointers import CHUNK_BYTES
+from coord.storage.values import front
 from tests.integration.test_backups import Gate
 from tests.support.backup_files import restore_into
 from tests.support.disk_nodes import DiskNodes

@@ -12,11 +12,11 @@ import pytest
 from coord.client import BusyError, Client, HeartbeatItem, TaskState, ValueLostError
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.values import key_of
-from coord.rpc.paging import MAX_PAGE_BYTES
-from coord.rpc.services.tasks.claims import UNREADABLE_DELAY_MS
-from coord.rpc.value_reads import LOAD_TIMEOUT_S
-from coord.values.errors import ValueUnavailableError
-from coord.values.front import Values
+from coord.node.rpc.paging import MAX_PAGE_BYTES
+from coord.node.rpc.services.tasks.claims import UNREADABLE_DELAY_MS
+from coord.node.rpc.value_reads import LOAD_TIMEOUT_S
+from coord.storage.values.errors import ValueUnavailableError
+from coord.storage.values.front import Values
 from tests.support.rpc import local_node
 from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually

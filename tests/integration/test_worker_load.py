@@ -22,10 +22,10 @@ from agentnode.worker.load.tuner import SlotTuner
 from agentnode.worker.worker import Worker
 from coord.cli.tasks.worker import load_text
 from coord.client import Client, WorkerLoad
-from coord.codec.sessions import SessionKind
+from coord.node.codec.sessions import SessionKind
+from coord.node.rpc.services.context import Backend
+from coord.node.runtime.worker_loads import WorkerLoads
 from coord.pb import session_pb2
-from coord.rpc.services.context import Backend
-from coord.runtime.worker_loads import WorkerLoads
 from tests.support.agent_processes import HANDLERS, agent
 from tests.support.dashboard import dashboard
 from tests.support.rpc import local_node

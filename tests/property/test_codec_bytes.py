@@ -10,22 +10,22 @@ from google.protobuf.message import DecodeError as ProtobufDecodeError
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coord.codec.commands import decode, decode_request
-from coord.codec.envelope import EnvelopeItem, decode_envelope, encode_envelope, to_batch
-from coord.codec.errors import (
-    CodecError,
-    DecodeError,
-    SnapshotDamagedError,
-    UnknownCommandError,
-)
-from coord.codec.kinds import CommandKind
-from coord.codec.kv import range_of
-from coord.codec.snapshot import decode_snapshot
 from coord.core.base.bounds import validate_request_id
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.domains import validate
 from coord.core.kv.reads import validate_range
+from coord.node.codec.commands import decode, decode_request
+from coord.node.codec.envelope import EnvelopeItem, decode_envelope, encode_envelope, to_batch
+from coord.node.codec.errors import (
+    CodecError,
+    DecodeError,
+    SnapshotDamagedError,
+    UnknownCommandError,
+)
+from coord.node.codec.kinds import CommandKind
+from coord.node.codec.kv import range_of
+from coord.node.codec.snapshot import decode_snapshot
 from coord.pb import etcd_rpc_pb2
 from tests.support.codec_samples import raw
 from tests.support.effort import examples

@@ -12,8 +12,8 @@ import pytest
 from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
 from coord.client.tasks import emitting, output_reader
 from coord.client.tasks.slots import Key
-from coord.runtime.output import turns
-from coord.runtime.output.kept import KeptOutput
+from coord.node.runtime.output import turns
+from coord.node.runtime.output.kept import KeptOutput
 from tests.support.effort import seeds
 from tests.support.output_world import Agent, Connection, OutputNode
 from tests.support.waiting import eventually

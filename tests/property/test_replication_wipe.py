@@ -9,7 +9,7 @@ import pytest
 
 from chaos.sim.plan import make_plan
 from coord.replication.raft.membership.own_join import OwnJoin
-from coord.wal import JoinState
+from coord.storage.wal import JoinState
 from tests.support.replication_wipe import WipingWorld
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,8 @@ import pytest
 from chaos.sim.plan import Fault, SimPlan, make_plan
 from chaos.sim.runner import run_one
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.wal import FileSystem, io
-from coord.wal.io import cut_file, open_file, sync_file
+from coord.storage.wal import FileSystem, io
+from coord.storage.wal.io import cut_file, open_file, sync_file
 
 pytestmark = pytest.mark.slow
 

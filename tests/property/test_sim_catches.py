@@ -13,7 +13,6 @@ from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.scheduler import SimOutcome
 from chaos.sim.plan import make_plan
 from chaos.sim.world import World
-from coord.codec.envelope import BatchCache
 from coord.core import machine as core_machine
 from coord.core.auth.state import AuthTables
 from coord.core.base.build import COMPILED
@@ -44,6 +43,10 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables
+from coord.node.codec.envelope import BatchCache
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.proposer import Proposer
+from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.election import Election
 from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import HardenedEngine
@@ -57,12 +60,9 @@ from coord.replication.raft.reads import leader_lease
 from coord.replication.raft.reads.staleness import StalenessBound, StalenessRounds
 from coord.replication.storage.operations import LogWriter
 from coord.replication.storage.writes import StoreVote
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.proposer import Proposer
-from coord.runtime.state_machine import ReplicatedStateMachine
-from coord.wal import FileSystem, VoteFile, recovery
-from coord.wal.io import cut_file, open_file, sync_file
-from coord.wal.recovery import Recovered
+from coord.storage.wal import FileSystem, VoteFile, recovery
+from coord.storage.wal.io import cut_file, open_file, sync_file
+from coord.storage.wal.recovery import Recovered
 from tests.support.sim import run_seed
 
 Patch = Callable[[pytest.MonkeyPatch], None]

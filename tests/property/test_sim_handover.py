@@ -12,7 +12,7 @@ from chaos.sim.runner import run_one
 from coord.replication.raft.following import Following
 from coord.replication.raft.health import Condition, Health
 from coord.replication.raft.leader_transfer import LeadershipTransfer
-from coord.values.scrub import Scrub
+from coord.storage.values.scrub import Scrub
 from tests.support.sim import run_seed, told
 
 ALL = ("n1", "n2", "n3")

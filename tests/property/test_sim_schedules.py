@@ -6,7 +6,7 @@ import pytest
 
 from chaos.sim.plan import make_plan
 from chaos.sim.runner import run_one
-from coord.runtime.schedules import firer
+from coord.node.runtime.schedules import firer
 
 
 def failure_of(seed):

@@ -11,8 +11,8 @@ from chaos.sim.nodes.service import Done, Outcome, Service, SimBuild
 from chaos.sim.plan import make_plan
 from chaos.sim.runner import silent_nodes
 from chaos.sim.world import World
-from coord.codec.envelope import EnvelopeItem
 from coord.core.domains import DOMAINS
+from coord.node.codec.envelope import EnvelopeItem
 from tests.support.effort import seeds
 from tests.support.toy_domain import (
     COUNTERS,

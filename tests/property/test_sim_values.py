@@ -14,11 +14,11 @@ from coord.core.attachments import commands as blob_commands
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.workflows.evaluation import map_lists
 from coord.replication.raft.snapshots.values import SnapshotValues
-from coord.values import port
-from coord.values.inventory import Inventory
-from coord.values.search import Searches
-from coord.values.writer import Writer
-from coord.wal import DiskFullError
+from coord.storage.values import port
+from coord.storage.values.inventory import Inventory
+from coord.storage.values.search import Searches
+from coord.storage.values.writer import Writer
+from coord.storage.wal import DiskFullError
 from tests.support.sim import run_seed, told
 
 Patch = Callable[[pytest.MonkeyPatch], None]

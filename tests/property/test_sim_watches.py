@@ -9,7 +9,7 @@ import pytest
 from coord.core.base.build import COMPILED
 from coord.core.kv.leases import Leases
 from coord.core.kv.store import KvStore
-from coord.runtime.key_watches.hub import WatchHub
+from coord.node.runtime.key_watches.hub import WatchHub
 from tests.support.sim import run_seed, told
 
 

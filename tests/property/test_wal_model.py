@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from chaos.sim.disk import SimDisk, SimulatedCrash
-from coord.wal import DiskFullError, SyncFailedError
+from coord.storage.wal import DiskFullError, SyncFailedError
 from tests.support.effort import examples
 from tests.support.wal import CheckedWal
 

@@ -13,8 +13,8 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
-from coord.codec.workflows.definitions import definition_in
 from coord.core.workflows.definitions.validation import check_definition
+from coord.node.codec.workflows.definitions import definition_in
 from coord.workflow.builder import NodeBuilder, WorkflowBuilder
 from coord.workflow.bundle import Bundle
 from coord.workflow.canonical import in_order

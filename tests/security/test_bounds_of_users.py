@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
+from coord.node.rpc.services import context
+from coord.node.runtime.shares import Shares
 from coord.pb import task_pb2
-from coord.rpc.services import context
-from coord.runtime.shares import Shares
 from tests.support.rpc import refused
 from tests.support.secured import Person, secured_node
 from tests.support.waiting import eventually

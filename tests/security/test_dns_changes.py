@@ -11,10 +11,10 @@ from typing import Any
 import grpc
 import pytest
 
-from coord.channels import aio_channel
 from coord.client.transport.channel import OPTIONS
 from coord.client.transport.liveness import NODE_STATUS
-from coord.rpc import forwarding
+from coord.node.rpc import forwarding
+from coord.security.channels import aio_channel
 from tests.support.client import fake_cluster
 from tests.support.forwarders import lone_forwarder
 from tests.support.network_mocks import MockDns, mock_dns

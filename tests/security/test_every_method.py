@@ -11,7 +11,7 @@ from typing import Any, Final
 import pytest
 from google.protobuf.message_factory import GetMessageClass
 
-from coord.codec.row import PROTO_METHODS
+from coord.node.codec.row import PROTO_METHODS
 from coord.pb import output_pb2, stream_pb2, task_pb2, work_pb2
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, method_of, secured_node

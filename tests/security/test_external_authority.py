@@ -12,7 +12,7 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from ruamel.yaml import YAML
 
-from coord.channels import Pem, Security, aio_channel
+from coord.security.channels import Pem, Security, aio_channel
 from coord.security.node_certificates import NodeCertificates
 from tests.support.ordinary_ca import mount, new_ca, new_leaf
 from tests.support.pages import Page

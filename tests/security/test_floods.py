@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from coord.channels import Security, aio_channel
 from coord.pb import etcd_rpc_pb2 as etcd
+from coord.security.channels import Security, aio_channel
 from tests.support import raw_http2
 from tests.support.lone_node import LoneNode, lone_node
 from tests.support.raw_http2 import PREFACE

@@ -9,13 +9,13 @@ import grpc
 import grpc.aio
 import pytest
 
+from coord.node.rpc.call import Call, CallContext, Method
+from coord.node.rpc.forwarding import Forwarder
+from coord.node.rpc.streams.answer_room import AnswerRoom
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.leader_view import LeaderView
+from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.host.local import LocalReplicator
-from coord.rpc.call import Call, CallContext, Method
-from coord.rpc.forwarding import Forwarder
-from coord.rpc.streams.answer_room import AnswerRoom
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.leader_view import LeaderView
-from coord.runtime.state_machine import ReplicatedStateMachine
 
 
 async def never(call: Call) -> bytes:

@@ -13,8 +13,8 @@ from coord.core.cluster.commands import SetQuota
 from coord.core.kv.writes import KvPut
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec as CoreSpec
-from coord.runtime import state_quota
-from coord.runtime.state_quota import StateQuota
+from coord.node.runtime import state_quota
+from coord.node.runtime.state_quota import StateQuota
 from tests.security.test_reserves import World
 from tests.support.neighbors import Neighbors, neighbors
 

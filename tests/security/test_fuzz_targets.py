@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from coord.codec.envelope import to_batch
-from coord.codec.kinds import COMMAND_CLASS
+from coord.node.codec.envelope import to_batch
+from coord.node.codec.kinds import COMMAND_CLASS
 from scripts.lib import fuzz_targets
 from scripts.lib.fuzz import changed
 from scripts.lib.fuzz_targets import TARGETS
@@ -17,11 +17,11 @@ from scripts.lib.fuzz_targets import TARGETS
 @pytest.mark.parametrize(
     ("name", "place", "bug", "symptom"),
     [
-        ("backups", "recovery.verify.ValueDamagedError", KeyError, "value .* is damaged"),
+        ("backups", "node.recovery.verify.ValueDamagedError", KeyError, "value .* is damaged"),
         ("runs", "client.runs.files._content", lambda one: one["run"], "run|subscript|indices"),
         ("json", "web.api.json_reader._integer", lambda value, *_: int(value), "invalid literal"),
         ("forms", "web.dashboard.forms.unquote_to_bytes", lambda part: part, "^$"),
-        ("cron", "cron._check_fields", lambda *_: None, "index out of range"),
+        ("cron", "common.cron._check_fields", lambda *_: None, "index out of range"),
         ("payloads", "core.tasks.declared.arguments.validate_name", lambda *_, **__: None, r"^'"),
     ],
 )

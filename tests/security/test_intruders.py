@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import pytest
 
-from coord.codec.row import PROTO_METHODS
 from coord.core.domains import REGISTRY
 from coord.core.journal import commands as journal_handlers
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
+from coord.node.codec.row import PROTO_METHODS
 from coord.pb import output_pb2, stream_pb2, work_pb2
 from tests.support.intruders import (
     Fields,

@@ -9,7 +9,7 @@ import pytest
 
 from coord.client import Client
 from coord.client.transport.errors import UnauthenticatedError
-from coord.provision.recovery import recover_admin
+from coord.node.provision.recovery import recover_admin
 from coord.security.credentials import load_credentials
 from tests.support.founded_cluster import founded_cluster
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from coord.client import Client, InvalidArgumentError
-from coord.rpc.metadata import check_forwardable
-from coord.runtime.errors import CallError
+from coord.node.rpc.metadata import check_forwardable
+from coord.node.runtime.errors import CallError
 from tests.support.rpc import local_node
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from coord.rpc.services import logins
-from coord.rpc.services.sandboxed import Sandboxed
-from coord.runtime.errors import CallError
-from coord.runtime.output.kept import KeptOutput
+from coord.node.rpc.services import logins
+from coord.node.rpc.services.sandboxed import Sandboxed
+from coord.node.runtime.errors import CallError
+from coord.node.runtime.output.kept import KeptOutput
 
 
 def test_a_flood_of_output_displaces_only_its_own() -> None:

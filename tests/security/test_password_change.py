@@ -7,8 +7,8 @@ import threading
 
 import pytest
 
+from coord.node.rpc.services import logins
 from coord.pb import auth_pb2
-from coord.rpc.services import logins
 from coord.security.passwords import hash_password, is_password
 from tests.support.rpc import refused
 from tests.support.secured import secured_node

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from coord.codec.principal import principal_text
 from coord.core.base.access import INTERNAL
+from coord.node.codec.principal import principal_text
+from coord.node.rpc.call import FORWARD_KEY_KEY, FORWARDED_KEY, PRINCIPAL_KEY
 from coord.pb import auth_pb2, cluster_pb2, stream_pb2
 from coord.replication.forward_keys import ForwardKeys
-from coord.rpc.call import FORWARD_KEY_KEY, FORWARDED_KEY, PRINCIPAL_KEY
 from tests.support.rpc import refused
 from tests.support.secure_nodes import SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person

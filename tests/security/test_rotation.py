@@ -11,14 +11,14 @@ from pathlib import Path
 import grpc.aio
 import pytest
 
-from coord.channels import Pem, Security, aio_channel
 from coord.client import Client
 from coord.node import security as node_security
 from coord.node.config import load_config
 from coord.node.node import Node
+from coord.node.provision.cluster import ClusterFiles, create
+from coord.node.provision.layout import ClusterPlan, NodePlan
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.provision.cluster import ClusterFiles, create
-from coord.provision.layout import ClusterPlan, NodePlan
+from coord.security.channels import Pem, Security, aio_channel
 from coord.security.credentials import Credentials, load_credentials
 from coord.security.node_certificates import utc_now
 from tests.support.ports import free_port

@@ -11,9 +11,9 @@ from cryptography import x509
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2_grpc
 
-from coord.channels import Pem, Security, aio_channel
 from coord.core.auth.queries import is_certificate_revoked, list_audit
 from coord.pb import auth_pb2, output_pb2, task_pb2
+from coord.security.channels import Pem, Security, aio_channel
 from coord.security.identity import Holder
 from tests.support.rpc import refused
 from tests.support.secure_nodes import SecureCluster, secure_cluster

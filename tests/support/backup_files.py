@@ -8,13 +8,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from coord.backup.encryption import BackupKey
-from coord.backup.format import BackupWriter
-from coord.backup.manifest import QUORUM, Manifest
 from coord.cli.cluster.restore import node_in
-from coord.codec.snapshot import SnapshotEncoder
 from coord.core.machine import Machine
-from coord.recovery.backups import restore_file
+from coord.node.codec.snapshot import SnapshotEncoder
+from coord.node.recovery.backups import restore_file
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.format import BackupWriter
+from coord.storage.backup.manifest import QUORUM, Manifest
 from tests.support.disk_nodes import DiskNodes
 
 

@@ -10,21 +10,21 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from coord.backup.directory import Directory
-from coord.backup.encryption import BackupKey
-from coord.backup.format import BackupReader, BackupWriter
-from coord.backup.locations import open_backup
-from coord.backup.manifest import QUORUM, BackupInfo, Manifest, Summary
-from coord.backup.saving import save
-from coord.codec.commands import decode
-from coord.codec.kinds import CommandKind
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Batch, Request
+from coord.node.codec.commands import decode
+from coord.node.codec.kinds import CommandKind
 from coord.node.config import ServerConfig
 from coord.node.node import Hardware, Node
+from coord.node.recovery.verify import verify
+from coord.node.runtime.state_copy import StateCopy
 from coord.pb import backup_pb2, etcd_rpc_pb2, task_pb2
-from coord.recovery.verify import verify
-from coord.runtime.state_copy import StateCopy
+from coord.storage.backup.directory import Directory
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.format import BackupReader, BackupWriter
+from coord.storage.backup.locations import open_backup
+from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest, Summary
+from coord.storage.backup.saving import save
 from tests.support.core_machine import new_machine
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually

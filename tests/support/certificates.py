@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import cache
 
-from coord.channels import Pem
 from coord.client import Credentials
 from coord.security.authority import Authority, Signed
+from coord.security.channels import Pem
 from coord.security.identity import Holder, Identity
 from coord.security.tokens import Token, TokenKind, fingerprint_of, new_token
 
@@ -20,7 +20,7 @@ def authority(name: str = "") -> Authority:
 
 
 class NodePort:
-    """The certificates of a node's port; see `coord.channels.PortCertificates`."""
+    """The certificates of a node's port; see `coord.security.channels.PortCertificates`."""
 
     def __init__(
         self, signer: Authority, *others: Authority, clients_need_certificates: bool = False

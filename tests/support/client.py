@@ -19,17 +19,17 @@ import grpc.aio
 from google.protobuf import any_pb2
 from google.rpc import error_details_pb2, status_pb2
 
-from coord.channels import PortCertificates, add_port
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.roots import GET_ROOTS
+from coord.node.rpc.call import CallContext
+from coord.node.rpc.status import code_in
+from coord.node.rpc.streams import calls as call_stream
+from coord.node.rpc.streams.answer_room import AnswerRoom
+from coord.node.rpc.streams.protocol import StreamHost
+from coord.node.runtime.errors import CallError
 from coord.pb import cluster_pb2, etcd_kv_pb2, lock_pb2, task_pb2
 from coord.pb.auth_pb2 import GetRootsResponse
-from coord.rpc.call import CallContext
-from coord.rpc.status import code_in
-from coord.rpc.streams import calls as call_stream
-from coord.rpc.streams.answer_room import AnswerRoom
-from coord.rpc.streams.protocol import StreamHost
-from coord.runtime.errors import CallError
+from coord.security.channels import PortCertificates, add_port
 from tests.support.client_methods import METHODS, methods
 from tests.support.virtual_time import MemoryPort, is_virtual
 

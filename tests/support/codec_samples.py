@@ -9,7 +9,6 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from coord.codec.kinds import CommandKind as K
 from coord.core.attachments.commands import DeleteBlob, WriteBlob
 from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
@@ -97,6 +96,7 @@ from coord.core.workflows.operations.control import SignalWorkflow
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow
+from coord.node.codec.kinds import CommandKind as K
 from coord.pb import (
     auth_pb2,
     backup_pb2,

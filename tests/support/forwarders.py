@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from coord.node.rpc.forwarding import Forwarder
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.leader_view import LeaderView
+from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.host.local import LocalReplicator
-from coord.rpc.forwarding import Forwarder
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.leader_view import LeaderView
-from coord.runtime.state_machine import ReplicatedStateMachine
 
 
 @asynccontextmanager

@@ -13,8 +13,8 @@ from coord.client import Client
 from coord.node.config import load_config
 from coord.node.join import Newcomer, join
 from coord.node.node import Node
-from coord.provision.cluster import ClusterFiles, create
-from coord.provision.layout import ClusterPlan, NodePlan
+from coord.node.provision.cluster import ClusterFiles, create
+from coord.node.provision.layout import ClusterPlan, NodePlan
 from tests.support.ports import free_ports
 
 

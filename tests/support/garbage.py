@@ -12,6 +12,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from coord.node.rpc.streams import backup, calls, output, work
 from coord.pb import (
     activity_pb2,
     auth_pb2,
@@ -41,7 +42,6 @@ from coord.pb import (
     work_pb2,
     workflow_pb2,
 )
-from coord.rpc.streams import backup, calls, output, work
 
 _FILES = (
     *(activity_pb2, key_history_pb2),

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import grpc
 
-from coord.channels import INSECURE, Security, blocking_channel
 from coord.pb import session_pb2, session_pb2_grpc
+from coord.security.channels import INSECURE, Security, blocking_channel
 from tests.support.ports import free_port
 from tests.support.secured import ADMIN, authorization
 

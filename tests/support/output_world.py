@@ -12,7 +12,6 @@ from coord.client.tasks.emitting import Emitter
 from coord.client.tasks.output_reader import Reader as ClientReader
 from coord.client.tasks.slots import Key
 from coord.client.transport.errors import UnavailableError
-from coord.codec import wire
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Request
@@ -25,12 +24,13 @@ from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.queries import check_held
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask
+from coord.node.codec import wire
+from coord.node.rpc.streams.output import encode_news
+from coord.node.runtime.output.kept import Chunk, KeptOutput
+from coord.node.runtime.output.task_output import Feed, Reader, TaskOutput
 from coord.pb import output_pb2 as pb
 from coord.pb.common_pb2 import ItemError
 from coord.pb.task_pb2 import ItemResult
-from coord.rpc.streams.output import encode_news
-from coord.runtime.output.kept import Chunk, KeptOutput
-from coord.runtime.output.task_output import Feed, Reader, TaskOutput
 
 LEASE_MS = 1_000
 

@@ -18,7 +18,7 @@ from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
-from coord.wal import DiskFullError
+from coord.storage.wal import DiskFullError
 from tests.support.raft_trace import entry_text, members_text, result_text, write_text
 
 

@@ -11,7 +11,6 @@ from dataclasses import replace
 
 import pytest
 
-from coord.codec.values import plain_of
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import Ref, Value
 from coord.core.batch import Applied, Batch, Request
@@ -19,6 +18,7 @@ from coord.core.machine import Machine
 from coord.core.workflows.operations.fork import ForkWorkflow, read_by_fork
 from coord.core.workflows.operations.supply import SupplyValues
 from coord.core.workflows.state.tables import flow_tables
+from coord.node.codec.values import plain_of
 
 _stored: dict[Ref, bytes] = {}
 

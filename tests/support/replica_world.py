@@ -13,7 +13,7 @@ from coord.replication.raft.replica import Replica
 from coord.replication.raft.replica_ports import VOTES_ALREADY, Boot
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
-from coord.wal import JoinState
+from coord.storage.wal import JoinState
 from tests.support.replication import members_of
 
 

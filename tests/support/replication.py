@@ -11,7 +11,7 @@ from chaos.sim.nodes.machine import LogMachine
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.port import Member, ReplicationError, Role
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
-from coord.wal import FileSystem
+from coord.storage.wal import FileSystem
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 

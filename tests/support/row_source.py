@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
-from coord.codec.snapshot import SnapshotEncoder
+from coord.node.codec.snapshot import SnapshotEncoder
 
 NamedRow = tuple[str, tuple[Any, ...]]
 

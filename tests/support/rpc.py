@@ -10,8 +10,9 @@ from typing import Any
 import grpc.aio
 from google.rpc import error_details_pb2, status_pb2
 
-from coord.channels import aio_channel
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.node.rpc.server import RpcServer, ServerSettings
+from coord.node.rpc.streams.work import WorkStreams
 from coord.pb import (
     cluster_pb2_grpc,
     etcd_rpc_pb2_grpc,
@@ -23,8 +24,7 @@ from coord.pb import (
 )
 from coord.replication.host.local import LocalReplicator
 from coord.replication.port import Member, ReplicaStatus, Role
-from coord.rpc.server import RpcServer, ServerSettings
-from coord.rpc.streams.work import WorkStreams
+from coord.security.channels import aio_channel
 from tests.support.virtual_time import MemoryPort, cluster_clock, is_virtual
 
 

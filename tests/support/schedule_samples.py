@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from coord.codec.kinds import CommandKind as K
 from coord.core.batch import Command
 from coord.core.mailboxes.settings import SetAgent
 from coord.core.schedules import commands
@@ -13,6 +12,7 @@ from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.spec import TaskSpec
+from coord.node.codec.kinds import CommandKind as K
 from coord.pb import deployment_pb2, mailbox_pb2, scheduling_pb2, task_spec_pb2, workflow_pb2
 from coord.pb import schedule_pb2 as pb
 from tests.support.workflow_samples import HEADER

@@ -13,11 +13,11 @@ import grpc.aio
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from coord.channels import Pem, Security, aio_channel
 from coord.core.auth.queries import guarded
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import Node
 from coord.security.authority import Authority, Signed
+from coord.security.channels import Pem, Security, aio_channel
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import replace_file
 from tests.support.ports import free_ports

@@ -9,8 +9,8 @@ from pathlib import Path
 from coord.client import Client
 from coord.node.config import load_config
 from coord.node.node import Node
-from coord.provision.cluster import create
-from coord.provision.layout import ClusterPlan, NodePlan
+from coord.node.provision.cluster import create
+from coord.node.provision.layout import ClusterPlan, NodePlan
 from tests.support.ports import free_port
 
 

@@ -36,7 +36,7 @@ BY_TEST = (
     "tests/unit/chaos/test_sim_*",
     "tests/unit/core/test_explain_agrees.py::*",
     "tests/unit/core/test_workflow_values.py::*",
-    "tests/unit/wal/test_crash.py::*",
+    "tests/unit/storage/wal/test_crash.py::*",
     # Variants that each start processes
     "tests/e2e/test_node_faults_config.py::*",
     "tests/e2e/test_node_faults_directory.py::*",

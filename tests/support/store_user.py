@@ -7,7 +7,7 @@ import os
 import sys
 
 from coord.client import Client
-from coord.embedded.store import use_store
+from coord.client.embedded_store import use_store
 
 TTL_MS = 3_000_000
 

@@ -12,10 +12,6 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from coord.codec.commands import decoder, decoder_rows
-from coord.codec.kinds import DOMAIN_ROWS, table_of
-from coord.codec.lookup import Lookup
-from coord.codec.row import Kind, KindRow
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.digests import plain_digest
@@ -27,6 +23,10 @@ from coord.core.domain import CommandSpec, Domain, Steps
 from coord.core.domains import DOMAINS
 from coord.core.registry import Registry
 from coord.core.state import State
+from coord.node.codec.commands import decoder, decoder_rows
+from coord.node.codec.kinds import DOMAIN_ROWS, table_of
+from coord.node.codec.lookup import Lookup
+from coord.node.codec.row import Kind, KindRow
 
 EXPIRY: Final = 100  # timers; ident: name
 COUNTER_BYTES: Final = 200

@@ -7,8 +7,8 @@ from hashlib import sha256
 
 from chaos.sim.nodes.machine import FrozenCommands, LogMachine
 from coord.replication.port import OnKey
-from coord.values.front import Values
-from coord.values.writer import ValueLimits
+from coord.storage.values.front import Values
+from coord.storage.values.writer import ValueLimits
 
 QUICK = ValueLimits(cache_bytes=0, flush_s=0.01, repair_s=0.05, garbage_bytes=1, collect_s=0.05)
 DROP = b"-"

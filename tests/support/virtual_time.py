@@ -16,9 +16,9 @@ from contextlib import ExitStack, contextmanager
 import grpc
 import pytest
 
-from coord import clock
-from coord.channels import served_in_process
-from coord.runtime.cluster_clock import ClusterClock
+from coord.common import clock
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.security.channels import served_in_process
 from coord.testing.transport import InMemoryChannel
 from coord.testing.virtual_time import VirtualTime
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from chaos.sim.disk import SimDisk
-from coord.wal import DiskFullError, Entry, StorageDamagedError, WriteAheadLog
+from coord.storage.wal import DiskFullError, Entry, StorageDamagedError, WriteAheadLog
 
 DIRECTORY = "/data/journal"
 

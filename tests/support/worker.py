@@ -8,9 +8,9 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from coord.node.rpc.streams import work as work_stream
 from coord.pb import task_pb2 as tasks
 from coord.pb import work_pb2 as pb
-from coord.rpc.streams import work as work_stream
 from tests.support.rpc import LocalNode, refused
 from tests.support.waiting import eventually
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from coord.codec.kinds import CommandKind as K
-from coord.codec.workflows.definitions import canonical
 from coord.core.batch import Command
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
@@ -37,6 +35,8 @@ from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.operations.supply import SupplyValues
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow
+from coord.node.codec.kinds import CommandKind as K
+from coord.node.codec.workflows.definitions import canonical
 from coord.pb import common_pb2, task_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 

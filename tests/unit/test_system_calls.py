@@ -18,8 +18,8 @@ from coord.cli.output import Format, Output
 from coord.localcluster import processes
 from coord.node.connections import allow_many_files
 from coord.replication.host import responsive_clock
+from coord.storage.wal.filesystem import OsFileSystem
 from coord.testing.virtual_time import VirtualTime
-from coord.wal.filesystem import OsFileSystem
 
 
 def sync_file_and_directory(directory: Path) -> None:

@@ -7,8 +7,8 @@ from unittest.mock import patch
 
 import pytest
 
+from coord.node.rpc import server
 from coord.pb.comments import COMMENTS
-from coord.rpc import server
 from coord.testing import LocalCluster
 from coord.web.api.methods import api_methods
 from tests.support.rpc import local_node

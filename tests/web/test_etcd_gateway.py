@@ -6,8 +6,8 @@ import asyncio
 import base64
 import json
 
+from coord.node.rpc.etcd.cluster import ETCD_VERSION
 from coord.pb import etcd_election_pb2 as election_pb
-from coord.rpc.etcd.cluster import ETCD_VERSION
 from coord.web.api.methods import descriptors
 from coord.web.etcd import streams
 from coord.web.etcd.gateway import METHODS

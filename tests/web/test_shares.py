@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from coord.rpc.services.logins import Logins
+from coord.node.rpc.services.logins import Logins
 from coord.web.addresses import address_of
 from tests.support.neighbors import neighbors
 from tests.support.web import call, post, web_client

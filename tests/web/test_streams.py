@@ -72,7 +72,7 @@ async def test_progress_continues_through_a_failover_and_resumes_anywhere(cluste
 
 
 async def test_a_stream_that_loses_the_cluster_ends_with_an_error(cluster, http, monkeypatch):
-    monkeypatch.setattr("coord.clock.poll_ms", lambda: 1_000)
+    monkeypatch.setattr("coord.common.clock.poll_ms", lambda: 1_000)
     await call(http, "Workflows/PutDefinition", {"definition": {"name": "w", "nodes": STEPS}})
     await call(http, "Workflows/Start", {"id": "w1", "definition": "w"})
     reading = asyncio.ensure_future(http.get("/events/workflows/w1"))

@@ -16,7 +16,7 @@ from agentnode.replay.hints import differ_in_unchanged_code, outermost_code, sta
 from agentnode.replay.history import History
 from agentnode.replay.marks import scope_mark
 from agentnode.replay.slots import Slot
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(slots=True, eq=False)

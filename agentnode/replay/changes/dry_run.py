@@ -25,7 +25,7 @@ from agentnode.replay.inert import rebuilding
 from agentnode.replay.marks import scope_mark
 from agentnode.replay.run import Run, Send
 from agentnode.replay.slots import Slot
-from coord.pointers import TOO_LARGE_TO_SHOW
+from coord.common.pointers import TOO_LARGE_TO_SHOW
 
 _POLL_S: Final = 0.01
 # How long other branches may go without a call. Polls are counted, because a debugger or other

@@ -33,8 +33,8 @@ from agentnode.replay.history import PATH_KEY, History
 from agentnode.replay.journal import Journal
 from agentnode.replay.order import Order, Turn
 from agentnode.replay.slots import Slot
-from coord import clock
 from coord.client.journal_types import PARKED_KEY
+from coord.common import clock
 
 # How long branches that await something other than durable calls may go without making one. They
 # may be waiting for a semaphore that the new call holds, so the wait cannot be unlimited.

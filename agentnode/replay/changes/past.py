@@ -23,7 +23,7 @@ from agentnode.replay.history import PATH_KEY, History
 from agentnode.replay.marks import Marks, checkpoint_mark, marks_in
 from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval

@@ -13,9 +13,9 @@ from agentnode.replay.calls import Call
 from agentnode.replay.inputs.bases import Bases
 from agentnode.replay.inputs.capture import Describe, Redact, input_of, redacted
 from agentnode.replay.inputs.plain import TooLargeError
-from coord import clock
 from coord.client.runs import inputs as forms
 from coord.client.runs.inputs import Base, StepInputs
+from coord.common import clock
 
 INPUTS_LEVEL: Final = 9
 _MAX_DURATION_MS: Final = 2**32 - 1

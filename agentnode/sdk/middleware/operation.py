@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import field
 from typing import Literal
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(slots=True)

@@ -15,7 +15,7 @@ from agentnode.replay.scope import current_step
 from agentnode.sdk.middleware.chain import Interrupted, Seen
 from agentnode.sdk.middleware.layers import Variables
 from agentnode.sdk.middleware.operation import Middleware, Operation
-from coord.tracing.baggage import decode_baggage
+from coord.common.tracing.baggage import decode_baggage
 
 
 class MiddlewareFailed(BaseException):

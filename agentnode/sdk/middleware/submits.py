@@ -15,7 +15,7 @@ from agentnode.sdk.middleware.layers import bound
 from agentnode.sdk.middleware.operation import Middleware, Operation
 from agentnode.sdk.middleware.scope import AttemptScope, current_scope
 from coord.client import Client, CoordError
-from coord.tracing.baggage import CLEARED, encode_baggage, with_baggage
+from coord.common.tracing.baggage import CLEARED, encode_baggage, with_baggage
 
 _T = TypeVar("_T")
 

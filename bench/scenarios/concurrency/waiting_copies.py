@@ -11,16 +11,16 @@ from itertools import chain, islice
 from pathlib import Path
 
 from bench.scenarios.concurrency.waiting_fill import recorded_step, run_payload
-from coord.codec.snapshot import NamedRow, SnapshotEncoder
 from coord.core.base.values import PLAIN, Ref, ref_of
 from coord.core.journal.packing import Fields, encode_packed, pack, unpack
 from coord.core.journal.queries import journal_of
 from coord.core.state import State
 from coord.core.tasks.records import encode_task, serial_of, task_id_of
-from coord.recovery.stopped import StoppedNode, open_stopped
-from coord.values.sqlite import SqliteStore
-from coord.wal import SnapshotMeta, SnapshotStore
-from coord.wal.filesystem import OsFileSystem
+from coord.node.codec.snapshot import NamedRow, SnapshotEncoder
+from coord.node.recovery.stopped import StoppedNode, open_stopped
+from coord.storage.values.sqlite import SqliteStore
+from coord.storage.wal import SnapshotMeta, SnapshotStore
+from coord.storage.wal.filesystem import OsFileSystem
 
 _REVISIONS = 13  # of a run: its submit, claim, steps and wait
 _STEP_MS = 1_000

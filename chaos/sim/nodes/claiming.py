@@ -12,8 +12,8 @@ from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 from coord.core.base.names import in_default
 from coord.core.batch import Reply
 from coord.core.tasks.commands.claim import Claimed
-from coord.runtime.claim_queue import Claimant, ClaimQueue
-from coord.runtime.matches import ClaimRequest
+from coord.node.runtime.claim_queue import Claimant, ClaimQueue
+from coord.node.runtime.matches import ClaimRequest
 
 NOTHING = Claimed(())
 

@@ -33,9 +33,9 @@ from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
-from coord.values.port import ValueStore
-from coord.wal import DiskFullError, SnapshotMeta, SnapshotStore, SnapshotWriter, VoteFile
-from coord.wal.vote import COPY_BYTES
+from coord.storage.values.port import ValueStore
+from coord.storage.wal import DiskFullError, SnapshotMeta, SnapshotStore, SnapshotWriter, VoteFile
+from coord.storage.wal.vote import COPY_BYTES
 
 SEGMENT_BYTES = 4096
 DISK_RETRY_S = 0.2

@@ -94,7 +94,7 @@ class SimTimer:
 
 
 class NodeScheduler:
-    """A `coord.runtime.scheduler.Scheduler` on the clock of a simulated node."""
+    """A `coord.node.runtime.scheduler.Scheduler` on the clock of a simulated node."""
 
     def __init__(self, node: NodeTime) -> None:
         self._node = node

@@ -1,5 +1,5 @@
 """The service of a simulated node, between clients and replication. It takes the place of
-coord.rpc.
+coord.node.rpc.
 
 It runs the driver of a real node (proposer, ticker, level keeper and claim queue) on the simulated
 clock. In addition, it takes and answers the requests of simulated clients, reads behind a barrier,
@@ -16,11 +16,6 @@ from chaos.sim.nodes.claiming import Claiming
 from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 from chaos.sim.nodes.value_store import LIMITS as VALUE_LIMITS
 from chaos.sim.plan import SimPlan
-from coord.codec.commands import Decode, decode, request_id
-from coord.codec.envelope import BatchCache, EnvelopeItem
-from coord.codec.kinds import KIND_LEVEL
-from coord.codec.principal import principal_in
-from coord.codec.row import Kind
 from coord.core.base.access import ANONYMOUS
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied
@@ -32,6 +27,18 @@ from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
+from coord.node.codec.commands import Decode, decode, request_id
+from coord.node.codec.envelope import BatchCache, EnvelopeItem
+from coord.node.codec.kinds import KIND_LEVEL
+from coord.node.codec.principal import principal_in
+from coord.node.codec.row import Kind
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.driver import Driver, DriverLog
+from coord.node.runtime.errors import CallError, level_too_low
+from coord.node.runtime.matches import ClaimRequest
+from coord.node.runtime.proposer import ProposerLimits
+from coord.node.runtime.sealer import Sealer
+from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.port import (
     DigestSource,
     Member,
@@ -40,14 +47,7 @@ from coord.replication.port import (
     ReplicationError,
     SnapshotSource,
 )
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.driver import Driver, DriverLog
-from coord.runtime.errors import CallError, level_too_low
-from coord.runtime.matches import ClaimRequest
-from coord.runtime.proposer import ProposerLimits
-from coord.runtime.sealer import Sealer
-from coord.runtime.state_machine import ReplicatedStateMachine
-from coord.values.front import Values
+from coord.storage.values.front import Values
 
 CALL_S = 0.7  # time after which a client has given up a call
 

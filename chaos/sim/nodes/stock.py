@@ -27,8 +27,8 @@ from chaos.sim.nodes.scheduler import SimOutcome
 from chaos.sim.nodes.service import THE_PRODUCT, ObservedHost, SimBuild
 from chaos.sim.nodes.stock_files import CURRENT, WRITE_BACK_S
 from chaos.sim.plan import SimPlan
-from coord.codec.envelope import encode_envelope
 from coord.core.batch import Applied
+from coord.node.codec.envelope import encode_envelope
 from coord.replication.port import NotLeaderError, OutcomeUnknownError
 
 JOURNAL = f"{DIRECTORY}/journal"

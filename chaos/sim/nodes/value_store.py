@@ -10,10 +10,10 @@ from chaos.sim.disk import SimDisk, SimulatedCrash
 from chaos.sim.nodes.scheduler import NodeTime
 from coord.replication.errors import FatalReplicaError
 from coord.replication.raft.health import StoreState
-from coord.values import port
-from coord.values.errors import StoreReplacedError
-from coord.values.writer import ValueLimits
-from coord.wal import DiskFullError, SyncFailedError
+from coord.storage.values import port
+from coord.storage.values.errors import StoreReplacedError
+from coord.storage.values.writer import ValueLimits
+from coord.storage.wal import DiskFullError, SyncFailedError
 
 StoreT = TypeVar("StoreT")
 STALL_STEP_S = 0.05

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from chaos.sim.workloads.scheduling import QUEUE
-from coord.codec.workflows.definitions import canonical
 from coord.core.workflows.queries.views import EventInfo, NodeInfo, WorkflowInfo
 from coord.core.workflows.state.records import TERMINAL, NodeState, WorkflowState
+from coord.node.codec.workflows.definitions import canonical
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 

@@ -24,14 +24,6 @@ from chaos.sim.workloads.scheduling import QUEUE, Scheduling
 from chaos.sim.workloads.sizes import BULK_KEYS, MAX_REQUEST_BYTES, Sizes
 from chaos.sim.workloads.waits import Waiting
 from chaos.sim.workloads.workflows import Flowing
-from coord.codec.envelope import EnvelopeItem
-from coord.codec.kv import KvKind
-from coord.codec.locks import LockKind
-from coord.codec.row import Kind
-from coord.codec.sessions import SessionKind
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.tasks.journal import JournalKind
-from coord.codec.tasks.waits import WaitKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.journal.commands import JournalWritten
@@ -44,6 +36,14 @@ from coord.core.tasks.commands.reports import ItemOutcomes
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.waits.commands import Signalled, Waited
 from coord.core.workflows.operations.start import WorkflowStarted
+from coord.node.codec.envelope import EnvelopeItem
+from coord.node.codec.kv import KvKind
+from coord.node.codec.locks import LockKind
+from coord.node.codec.row import Kind
+from coord.node.codec.sessions import SessionKind
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.tasks.journal import JournalKind
+from coord.node.codec.tasks.waits import WaitKind
 from coord.pb import etcd_rpc_pb2, journal_pb2, lock_pb2, session_pb2, task_pb2
 
 SESSION_MS = 3_000

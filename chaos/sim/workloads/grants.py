@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from chaos.checkers.grants import RELEASE, TAKE, WRITE
 from chaos.sim.workloads.clients import SimClient
-from coord.codec.locks import LockKind
 from coord.core.base.request import Done
 from coord.core.kv.transactions import KvTxnReply
 from coord.core.locks.commands import LockReply
+from coord.node.codec.locks import LockKind
 from coord.pb import etcd_rpc_pb2, fence_pb2, lock_pb2
 
 _KINDS: Final[Sequence[tuple[str, int]]] = (("semaphore", 3), ("election", 1))

@@ -18,8 +18,6 @@ from typing import Any, Final
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.sizes import Sizes
-from coord.codec.kinds import KIND_LEVEL
-from coord.codec.tasks.journal import JournalKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import same_content
@@ -28,6 +26,8 @@ from coord.core.journal.queries import journal_of, read_journal
 from coord.core.journal.state import Entry, EntryState
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
+from coord.node.codec.kinds import KIND_LEVEL
+from coord.node.codec.tasks.journal import JournalKind
 from coord.pb import journal_pb2 as pb
 
 _TURNS: Final = 0.4  # share of the operations of a worker that has a task

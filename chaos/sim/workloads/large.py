@@ -16,10 +16,7 @@ from typing import Any, Final, NamedTuple
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.scheduling import QUEUE
-from coord.codec.blobs import BlobKind
-from coord.codec.row import Kind
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.workflows.commands import WorkflowKind
+from coord.common.pointers import CHUNK_BYTES, parse
 from coord.core.attachments.queries import chunk_of, find_blob
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
@@ -28,9 +25,12 @@ from coord.core.blobs.store import BLOBS_LEVEL
 from coord.core.state import State
 from coord.core.workflows.data.results import rows_between
 from coord.core.workflows.state.tables import find_workflow, flow_tables
+from coord.node.codec.blobs import BlobKind
+from coord.node.codec.row import Kind
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.workflows.commands import WorkflowKind
 from coord.pb import blob_pb2, task_pb2
 from coord.pb import workflow_pb2 as pb
-from coord.pointers import CHUNK_BYTES, parse
 
 _TURNS: Final = 0.15  # share of the operations of a client
 _TWO_CHUNKS: Final = 0.1  # share of the uploads

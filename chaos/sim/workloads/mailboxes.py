@@ -12,10 +12,6 @@ from typing import Any, Final
 from chaos.histories.history import HistoryEvent
 from chaos.sim.invariants import Violation
 from chaos.sim.workloads.clients import SimClient
-from coord.codec.row import Kind
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.topics.commands import TopicKind
-from coord.codec.topics.mailboxes import MailboxKind
 from coord.core.base.values import Value, inline_only
 from coord.core.mailboxes.instances import instance_of
 from coord.core.mailboxes.state import mailbox_tables, topic_of
@@ -24,6 +20,10 @@ from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.core.topics.queries import messages_after
 from coord.core.topics.records import SUBSCRIPTION
+from coord.node.codec.row import Kind
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.topics.commands import TopicKind
+from coord.node.codec.topics.mailboxes import MailboxKind
 from coord.pb import journal_pb2, mailbox_pb2, task_pb2, topic_pb2
 
 _NAME: Final = ("", "agent")

@@ -12,12 +12,12 @@ from typing import Any, Final
 from chaos.histories.history import HistoryEvent
 from chaos.sim.invariants import Violation
 from chaos.sim.workloads.clients import SimClient
-from coord.codec.row import Kind
-from coord.codec.scheduling import SchedulingKind
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.tasks.history import HistoryKind
-from coord.codec.tasks.types import TaskTypeKind
 from coord.core.state import State
+from coord.node.codec.row import Kind
+from coord.node.codec.scheduling import SchedulingKind
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.tasks.history import HistoryKind
+from coord.node.codec.tasks.types import TaskTypeKind
 from coord.pb import erasure_pb2, scheduling_pb2, task_pb2, task_type_pb2
 
 _LIMIT: Final = "plan"

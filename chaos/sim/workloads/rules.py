@@ -19,9 +19,6 @@ from typing import Any, Final, Protocol
 from chaos.sim.clock import SimClock
 from chaos.sim.nodes.service import Done, Outcome, Service, item_of
 from chaos.sim.plan import RULES_LEVEL, SimPlan
-from coord.codec.auth import AuthKind
-from coord.codec.envelope import EnvelopeItem
-from coord.codec.row import Kind
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, DeleteUser, PutUser
 from coord.core.base.access import INTERNAL, NODE, TOKEN, USER, Principal
@@ -30,6 +27,9 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
 from coord.core.tasks.commands.match import Matched
 from coord.core.tasks.legacy import CALLER_FIRST_LEVEL, WORKFLOW_LEVEL
+from coord.node.codec.auth import AuthKind
+from coord.node.codec.envelope import EnvelopeItem
+from coord.node.codec.row import Kind
 from coord.pb import auth_pb2 as pb
 
 _AGAIN_S: Final = 0.05  # until a request of the warden is repeated

@@ -16,9 +16,9 @@ from chaos.checkers.schedules import Look, Run, anomalies_of
 from chaos.sim.invariants import Violation
 from chaos.sim.nodes.service import Outcome, item_of
 from chaos.sim.workloads.watches import WatchedStage
-from coord.codec.schedules import ScheduleKind
 from coord.core.schedules.state import schedule_tables
 from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
+from coord.node.codec.schedules import ScheduleKind
 from coord.pb import schedule_pb2 as pb
 from coord.pb.task_spec_pb2 import TaskSpec
 

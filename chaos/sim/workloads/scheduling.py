@@ -11,11 +11,11 @@ from random import Random
 from typing import Any, Final
 
 from chaos.sim.plan import SimPlan
-from coord.codec.row import Kind
-from coord.codec.scheduling import LEVEL, SchedulingKind
-from coord.codec.tasks.commands import TaskKind
 from coord.core.scheduling.policies import PlacementPolicy
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
+from coord.node.codec.row import Kind
+from coord.node.codec.scheduling import LEVEL, SchedulingKind
+from coord.node.codec.tasks.commands import TaskKind
 from coord.pb import scheduling_pb2 as pb
 from coord.pb import task_pb2
 

@@ -14,12 +14,12 @@ from chaos.checkers.topics import ACK, FETCH, LAG, NACK, PUBLISH, READ, READ_ALL
 from chaos.histories.history import HistoryEvent
 from chaos.sim.invariants import Violation
 from chaos.sim.workloads.clients import SimClient
-from coord.codec.topics.commands import TopicKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import same_content
 from coord.core.state import State
 from coord.core.topics.queries import messages_after, subscription_info
 from coord.core.topics.state import topic_tables
+from coord.node.codec.topics.commands import TopicKind
 from coord.pb import topic_pb2 as pb
 
 _TOPIC: Final = "events"

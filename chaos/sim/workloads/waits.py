@@ -16,14 +16,14 @@ from typing import Final
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.sizes import Sizes
-from coord.codec.kinds import KIND_LEVEL
-from coord.codec.tasks.waits import WaitKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import crc_of
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryState
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
+from coord.node.codec.kinds import KIND_LEVEL
+from coord.node.codec.tasks.waits import WaitKind
 from coord.pb import wait_pb2 as pb
 
 _TURNS: Final = 0.12  # share of the operations of a client

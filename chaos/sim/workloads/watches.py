@@ -1,7 +1,7 @@
 """Watches and leases on keys, in the profile `watches`.
 
 Writers put, delete and compact, and hold leases that they renew, revoke or abandon. Watchers use
-the real delivery of a node (`coord.runtime.key_watches`), read at uneven speeds, and move to
+the real delivery of a node (`coord.node.runtime.key_watches`), read at uneven speeds, and move to
 another node when theirs dies.
 
 Checked: each watcher receives exactly the changes that the reference state machine made in its
@@ -20,15 +20,15 @@ from chaos.sim.invariants import Violation
 from chaos.sim.nodes.service import Done, Outcome, Service, item_of
 from chaos.sim.plan import MAX_RATE
 from chaos.sim.stage import Stage
-from coord.codec.kv import KvKind, LeaseKind
-from coord.codec.row import Kind
 from coord.core.base.request import EventKind
 from coord.core.batch import Applied
 from coord.core.kv.lease_commands import MIN_TTL_S, LeaseGranted, LeaseRenewed
 from coord.core.state import State
+from coord.node.codec.kv import KvKind, LeaseKind
+from coord.node.codec.row import Kind
+from coord.node.runtime.key_watches.events import Batch, Change, Interest
+from coord.node.runtime.key_watches.hub import Watcher, WatchHub, catch_up, compact_revision
 from coord.pb import etcd_rpc_pb2 as pb
-from coord.runtime.key_watches.events import Batch, Change, Interest
-from coord.runtime.key_watches.hub import Watcher, WatchHub, catch_up, compact_revision
 
 _KEYS: Final = (b"w/a", b"w/b", b"w/c", b"w/d")
 _LEASED: Final = b"w/lease/"

@@ -21,10 +21,6 @@ from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.cleanup import CLEANUP_DEFINITIONS, cleanup_mistakes
 from chaos.sim.workloads.resumes import RESUMABLE_DEFINITIONS, Resuming, resume_mistakes
 from chaos.sim.workloads.scheduling import KEYS, QUEUE
-from coord.codec.kinds import KIND_LEVEL
-from coord.codec.row import Kind
-from coord.codec.workflows.commands import WorkflowKind
-from coord.codec.workflows.definitions import canonical
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import inline_only
 from coord.core.state import State
@@ -32,6 +28,10 @@ from coord.core.workflows.definitions.model import Node, Wait
 from coord.core.workflows.queries.views import get_workflow, history, node_results, workflow_nodes
 from coord.core.workflows.state.records import CLEANUP_LEVEL
 from coord.core.workflows.state.tables import flow_tables
+from coord.node.codec.kinds import KIND_LEVEL
+from coord.node.codec.row import Kind
+from coord.node.codec.workflows.commands import WorkflowKind
+from coord.node.codec.workflows.definitions import canonical
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.pb.scheduling_pb2 import Needs

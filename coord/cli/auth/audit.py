@@ -15,9 +15,9 @@ from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.tasks.views import moment
 from coord.client import AuditRecord, Client
-from coord.terminal.options import whole
-from coord.terminal.text import counted
-from coord.textfiles import read_lines
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
+from coord.common.textfiles import read_lines
 
 app = group("audit", "Audit log of administrative and denied calls.")
 

@@ -7,7 +7,7 @@ import getpass
 import sys
 
 from coord.cli.exits import USAGE, CommandError
-from coord.textfiles import TextFileError, read_lines, standard_input
+from coord.common.textfiles import TextFileError, read_lines, standard_input
 
 _LONGEST = 4_096
 

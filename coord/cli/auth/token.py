@@ -14,8 +14,8 @@ from coord.cli.output import Column
 from coord.cli.remote import Remote, group, remote
 from coord.cli.tasks.views import moment
 from coord.client import Client, NewToken, TokenInfo
+from coord.common.terminal.options import whole
 from coord.security.credentials import save_credentials
-from coord.terminal.options import whole
 
 app = group("token", "Tokens for programs, agents and new nodes.")
 
@@ -69,7 +69,7 @@ async def create(
     if node and (user or role or note or out):
         raise CommandError("--node creates a join token and can only be combined with --ttl", USAGE)
     if node:
-        from coord.provision.layout import ProvisionError, check_node_id  # takes 50 ms to load
+        from coord.node.provision.layout import ProvisionError, check_node_id  # takes 50 ms to load
 
         try:
             check_node_id(node)

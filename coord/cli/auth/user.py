@@ -15,8 +15,8 @@ from coord.cli.auth.passwords import ask_password
 from coord.cli.output import Column
 from coord.cli.remote import Remote, Revision, group, remote
 from coord.client import Binding, Client, FailedPreconditionError, User
-from coord.terminal.help import PlainCommand
-from coord.terminal.options import whole
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.options import whole
 
 app = group("user", "Users of a secured cluster.")
 

@@ -12,18 +12,18 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.backup.encryption import BackupKey, create_key, read_key
-from coord.backup.listing import list_backups
-from coord.backup.locations import is_encrypted, open_backup
-from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
 from coord.cli.cluster.restore import node_in, restored_facts, restored_lines, warn_about_owner
 from coord.cli.exits import require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
-from coord.terminal.help import PlainCommand
-from coord.terminal.interrupts import take_interrupts
-from coord.terminal.options import whole
-from coord.terminal.text import counted
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
+from coord.storage.backup.encryption import BackupKey, create_key, read_key
+from coord.storage.backup.listing import list_backups
+from coord.storage.backup.locations import is_encrypted, open_backup
+from coord.storage.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
 
 app = group("backup", "Create, verify and restore backups.")
 
@@ -82,7 +82,7 @@ async def create(
     its state may be."""
     with _cleanup_on_sigterm():
         if data_dir is not None:
-            from coord.recovery.offline_backup import back_up_directory
+            from coord.node.recovery.offline_backup import back_up_directory
 
             info = await back_up_directory(
                 data_dir,
@@ -153,7 +153,7 @@ def verify(
     """Load a backup, and check its checksums, its values, its run history and its state digest.
 
     Needs no cluster, but as much memory as a node."""
-    from coord.recovery import verify as verification
+    from coord.node.recovery import verify as verification
 
     out = output_of(ctx, output)
     with open_backup(file, key_in(key_file)) as reader:
@@ -194,7 +194,7 @@ def restore(
     form a new cluster of the same name, which is on hold until `coord cluster resume`. The key of
     an encrypted backup defaults to the configuration's `backup_key_file`."""
     require_posix("coord backup restore")
-    from coord.recovery.backups import restore_file
+    from coord.node.recovery.backups import restore_file
 
     take_interrupts()
     out, (settings, target) = output_of(ctx, output), node_in(config)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from coord.cli.remote import Remote, group, remote
 from coord.client import FeatureLevel
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("cluster", "Cluster settings.")
 level_app = group(

@@ -23,7 +23,7 @@ from coord.client.transport.errors import (
     UnavailableError,
     UnimplementedError,
 )
-from coord.terminal.text import counted
+from coord.common.terminal.text import counted
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
 )
 from coord.client.types import QueueInfo, RetentionPolicy
-from coord.terminal.text import counted
+from coord.common.terminal.text import counted
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024

@@ -12,8 +12,8 @@ from coord.cli.common import Common, OutputOption
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Format, Output
 from coord.cli.remote import group, remote
-from coord.terminal.help import PlainCommand
-from coord.terminal.options import whole
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.options import whole
 
 DirectoryOption = Annotated[
     Path, typer.Option("--dir", metavar="DIR", help="Directory for the cluster's files.")

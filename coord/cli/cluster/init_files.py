@@ -14,9 +14,9 @@ import typer
 from coord.cli.amounts import period_ms
 from coord.cli.exits import CommandError
 from coord.cli.output import Output
-from coord.provision.cluster import ClusterFiles, create, open_files
-from coord.provision.layout import ClusterPlan, NodePlan, ProvisionError, node_in, nodes_in
-from coord.provision.recovery import recover_admin
+from coord.node.provision.cluster import ClusterFiles, create, open_files
+from coord.node.provision.layout import ClusterPlan, NodePlan, ProvisionError, node_in, nodes_in
+from coord.node.provision.recovery import recover_admin
 from coord.security.authority import CERTIFICATE_DAYS
 
 

@@ -12,12 +12,16 @@ from typing import Annotated, Any, Concatenate, ParamSpec
 
 import typer
 
-from coord.backup.manifest import BackupInfo, Manifest
 from coord.cli.cluster.backup import KeyFile, key_in, warn_if_incomplete
 from coord.cli.cluster.restore import restored_facts, restored_lines
 from coord.cli.exits import INTERRUPTED, REFUSED, require_posix
 from coord.cli.output import Column, Format, Output, note
 from coord.cli.remote import OutputOption, group, output_of
+from coord.common.terminal.entry import complain
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import printable
 from coord.localcluster.cluster import (
     DEFAULT_BASE_PORT,
     DEFAULT_NODES,
@@ -26,11 +30,7 @@ from coord.localcluster.cluster import (
 )
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.state import MAX_NODES
-from coord.terminal.entry import complain
-from coord.terminal.help import PlainCommand
-from coord.terminal.interrupts import take_interrupts
-from coord.terminal.options import whole
-from coord.terminal.text import printable
+from coord.storage.backup.manifest import BackupInfo, Manifest
 
 app = group("local", "Run a cluster in the background on this machine.")
 
@@ -172,9 +172,9 @@ def up(
 
 
 def _restore(cluster: LocalCluster, file: str, key_file: Path | None) -> Manifest:
-    from coord.backup.locations import open_backup
-    from coord.recovery.backups import restore_file
-    from coord.recovery.seed import Target
+    from coord.node.recovery.backups import restore_file
+    from coord.node.recovery.seed import Target
+    from coord.storage.backup.locations import open_backup
 
     key = key_in(key_file)
     with open_backup(file, key) as reader:

@@ -12,7 +12,7 @@ from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import is_endpoint
 from coord.client import Client, CoordError, Member
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("member", "Cluster membership.")
 

@@ -10,10 +10,10 @@ import typer
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note, pairs
 from coord.cli.values import is_endpoint, text_argument
-from coord.terminal.help import PlainCommand
-from coord.terminal.imports import without_collections
-from coord.terminal.interrupts import take_interrupts
-from coord.terminal.options import whole
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.imports import without_collections
+from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.options import whole
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 
@@ -110,8 +110,8 @@ def serve(
     require_posix("coord serve")
     with without_collections():
         from coord.node.config import ConfigError, load_config
+        from coord.node.provision.configuration import CONFIGURATION_FILE
         from coord.node.serve import run
-        from coord.provision.configuration import CONFIGURATION_FILE
 
     take_interrupts()
     home = None if config is not None or data_dir is None else Path(data_dir) / CONFIGURATION_FILE
@@ -200,8 +200,8 @@ def dev(
 
     Nodes that crash are restarted. Without --data-dir, the data is deleted on exit."""
     require_posix("coord dev")
+    from coord.localcluster.dev import DevError, run
     from coord.node.config import ConfigError
-    from coord.node.dev import DevError, run
 
     take_interrupts()
     if log_level not in LOG_LEVELS:

@@ -12,7 +12,7 @@ from coord.cli.cluster.usage import alarm_lines, usage_json, used_by
 from coord.cli.output import byte_count
 from coord.cli.remote import Remote, group, remote
 from coord.client import Quota
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("quota", "Size and quotas of the cluster's state.")
 

@@ -13,15 +13,15 @@ from coord.cli.cluster.restore import node_in, warn_about_owner, warnings_for
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import Output, note, utc_time
 from coord.cli.remote import OutputOption, output_of
-from coord.terminal.help import PlainCommand
-from coord.terminal.interrupts import take_interrupts
-from coord.terminal.text import counted
-from coord.textfiles import read_lines, standard_input
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.text import counted
+from coord.common.textfiles import read_lines, standard_input
 
 if TYPE_CHECKING:
     from coord.node.config import ServerConfig
-    from coord.recovery.recover import Recovered
-    from coord.recovery.stopped import StoppedNode
+    from coord.node.recovery.recover import Recovered
+    from coord.node.recovery.stopped import StoppedNode
 
 _PROBE_TIMEOUT_S: Final = 1.0
 _SOURCE: Final = "this node's last write"
@@ -47,8 +47,8 @@ def recover(
     The node becomes the only member of a new cluster, which starts on hold as after a restore. The
     command first shows what may be lost, and asks. It keeps the node's previous files."""
     require_posix("coord recover")
-    from coord.recovery import recover as recovery
-    from coord.recovery.stopped import open_stopped
+    from coord.node.recovery import recover as recovery
+    from coord.node.recovery.stopped import open_stopped
 
     take_interrupts()
     out, (settings, target) = output_of(ctx, output), node_in(config)

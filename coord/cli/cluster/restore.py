@@ -12,9 +12,9 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note, utc_time
 
 if TYPE_CHECKING:  # imported on use, because they slow down every other command
-    from coord.backup.manifest import Manifest
     from coord.node.config import ServerConfig
-    from coord.recovery.seed import Target
+    from coord.node.recovery.seed import Target
+    from coord.storage.backup.manifest import Manifest
 
 _CLOCK_SKEW_MS: Final = 60_000
 
@@ -22,7 +22,7 @@ _CLOCK_SKEW_MS: Final = 60_000
 def node_in(file: Path) -> tuple[ServerConfig, Target]:
     """Return the settings of a node as `coord serve --config` reads them."""
     from coord.node.config import ConfigError, load_config
-    from coord.recovery.seed import Target
+    from coord.node.recovery.seed import Target
 
     try:
         config = load_config(config_file=file)
@@ -79,7 +79,7 @@ def restored_facts(manifest: Manifest) -> dict[str, Any]:
 
 def restored_lines(manifest: Manifest, where: object) -> list[str]:
     """Return the result of a restore, for people."""
-    from coord.recovery.backups import level_after
+    from coord.node.recovery.backups import level_after
 
     lines = [
         f"restored revision {manifest.revision} of cluster {manifest.cluster_id}, taken "

@@ -14,8 +14,8 @@ from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note
 from coord.cli.remote import Remote, remote
 from coord.cli.values import is_endpoint
-from coord.terminal.imports import without_collections
-from coord.terminal.options import whole
+from coord.common.terminal.imports import without_collections
+from coord.common.terminal.options import whole
 from coord.web.settings import DEFAULT_LISTEN, WebSettings
 
 

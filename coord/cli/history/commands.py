@@ -29,8 +29,8 @@ from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import HistoryStatus
-from coord.durations import period_text
-from coord.terminal.options import whole
+from coord.common.durations import period_text
+from coord.common.terminal.options import whole
 
 app = group("history", "Finished tasks and workflows: search, inspect and erase.")
 

@@ -16,7 +16,7 @@ from coord.cli.remote import Remote, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Cost
 from coord.client.history.costs import caveats, price_text
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 _TABLE_ROWS: Final = 50
 _COLUMNS: Final = (

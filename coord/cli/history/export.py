@@ -36,7 +36,7 @@ from coord.cli.remote import Remote
 from coord.client import Client, HistoryGap, NotFoundError, RunDetails
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.turns import earlier_turns, restarts_in
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 
 class Form(StrEnum):

@@ -34,7 +34,7 @@ from coord.client import (
     Stale,
 )
 from coord.client.runs.inputs import StepInputs
-from coord.terminal.text import duration, gist
+from coord.common.terminal.text import duration, gist
 
 FromHistory = Annotated[
     bool,

@@ -13,7 +13,7 @@ from coord.cli.keys.grants import (
     waiting_text,
 )
 from coord.cli.remote import Remote, group, remote
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("barrier", "Barriers at which processes wait for each other.")
 

@@ -16,7 +16,7 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument, read_value
 from coord.client import Board, BoardEntry, Client, NotFoundError, PermissionDeniedError
 from coord.client.boards.requests import Write
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 _PREVIEW_BYTES: Final = 4_096
 _PREVIEW_CHARS: Final = 200

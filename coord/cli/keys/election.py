@@ -25,7 +25,7 @@ from coord.cli.keys.grants import (
 )
 from coord.cli.remote import Remote, group, remote
 from coord.client import LockHolder
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("election", "Leader elections.")
 

@@ -17,7 +17,7 @@ from coord.cli.exits import CommandError, require_posix
 from coord.cli.keys.under_lock import run_under
 from coord.cli.remote import Remote
 from coord.client import LockGrant, LockHolder, LockInfo, LockSet
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
 # This is practically for ever, and the most that the store allows.

@@ -26,8 +26,8 @@ from coord.client import (
     TxnResult,
     WatchEvent,
 )
-from coord.terminal.options import whole
-from coord.terminal.text import counted
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
 
 Response = RangeResult | PutResult | DeleteResult | TxnResult
 

@@ -11,7 +11,7 @@ from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote, group, remote
 from coord.client import Client, CoordError, LeaseInfo
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("lease", "Leases, which delete their keys when they end.")
 

@@ -33,8 +33,8 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Client, LockExplanation, LockGrant, LockInfo, LockSet
 from coord.client.transport.errors import LockNotAcquiredError
-from coord.terminal.help import PlainCommand
-from coord.terminal.text import counted
+from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.text import counted
 
 app = group("lock", "Locks with fencing tokens.")
 

@@ -26,7 +26,7 @@ from coord.cli.keys.grants import (
 )
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 app = group("semaphore", "Semaphores that limit concurrent access.")
 

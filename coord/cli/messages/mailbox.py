@@ -27,8 +27,8 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument
 from coord.client import MailboxMessage
 from coord.client.mailboxes.types import SUBSCRIPTION, TOPIC_PREFIX
-from coord.terminal.options import whole
-from coord.terminal.text import counted
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
 
 _REPLY_WAIT_MS: Final = 30_000
 

@@ -25,9 +25,9 @@ from coord.cli.output import Column, byte_count, bytes_cell, duration, note, pai
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import payload_argument
 from coord.client import Client, SubscriptionInfo, TopicInfo, TopicSettings
-from coord.durations import period_text
-from coord.terminal.options import whole
-from coord.terminal.text import counted, gist
+from coord.common.durations import period_text
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted, gist
 
 _PAGE: Final = 100
 

@@ -9,7 +9,7 @@ import typer
 
 from coord.cli.output import Output, bytes_cell, bytes_json, printable, raw
 from coord.client import TopicMessage
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 LARGEST: Final = (1 << 63) - 1
 LONGEST_WAIT_MS: Final = 86_400_000

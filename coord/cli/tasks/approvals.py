@@ -16,7 +16,7 @@ from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
 from coord.client import Client, CoordError, TaskApproval
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 _ROW: Final = (
     "task",

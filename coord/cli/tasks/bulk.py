@@ -24,9 +24,9 @@ from coord.client.transport.errors import (
     FailedPreconditionError,
     InvalidArgumentError,
 )
-from coord.terminal.progress import progress_bar
-from coord.terminal.text import counted, os_reason
-from coord.textfiles import open_descriptor
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import counted, os_reason
+from coord.common.textfiles import open_descriptor
 
 MOST_TASKS: Final = 1_000
 MOST_BYTES: Final = 4 * 1024 * 1024

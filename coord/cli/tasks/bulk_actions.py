@@ -28,10 +28,10 @@ from coord.client import (
     WorkflowFilter,
     WorkflowState,
 )
-from coord.terminal.options import whole
-from coord.terminal.progress import progress_bar
-from coord.terminal.text import counted
-from coord.textfiles import read_lines, standard_input
+from coord.common.terminal.options import whole
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import counted
+from coord.common.textfiles import read_lines, standard_input
 
 task_app = group("bulk", "Cancel, retry, delete or prioritize all tasks that match a filter.")
 workflow_app = group("bulk", "Cancel, retry or delete all workflows that match a filter.")

@@ -14,7 +14,7 @@ from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Client, Deployment
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 _COLUMNS: Final = (
     "version",

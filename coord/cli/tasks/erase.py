@@ -20,10 +20,10 @@ from coord.client import CoordError
 from coord.client.erasure.eraser import Eraser, IncompleteError
 from coord.client.erasure.planning import Plan, Selection
 from coord.client.transport.errors import UnimplementedError
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import counted
 from coord.integrations.keys import thread_prefixes
 from coord.pb.erasure_pb2 import NodeErasure
-from coord.terminal.progress import progress_bar
-from coord.terminal.text import counted
 
 _SHOWN: Final = 10
 _REPORT_S: Final = 5.0

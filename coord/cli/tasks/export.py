@@ -12,7 +12,7 @@ import typer
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import raw
 from coord.cli.remote import Remote
-from coord.terminal.text import counted, os_reason
+from coord.common.terminal.text import counted, os_reason
 
 
 async def export(

@@ -11,8 +11,8 @@ from coord.cli.output import bytes_json, note, raw
 from coord.cli.remote import Remote
 from coord.cli.tasks.views import state_name
 from coord.client import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset, TaskState
-from coord.escapes import json_text
-from coord.terminal.text import counted, gist
+from coord.common.escapes import json_text
+from coord.common.terminal.text import counted, gist
 
 
 async def follow(

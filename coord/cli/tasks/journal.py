@@ -22,7 +22,7 @@ from coord.client.journal_types import (
 )
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.inputs import StepInput, StepInputs
-from coord.terminal.text import gist
+from coord.common.terminal.text import gist
 
 _Row = tuple[object, ...]
 

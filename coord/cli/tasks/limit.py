@@ -27,9 +27,9 @@ from coord.client import (
     Rate,
 )
 from coord.client.limits import LONGEST_PAUSE_MS
-from coord.durations import period_text
-from coord.terminal.options import whole
-from coord.terminal.text import duration
+from coord.common.durations import period_text
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import duration
 
 app = group("limit", "Named limits that tasks share: slots, rates, budgets, circuit breakers.")
 

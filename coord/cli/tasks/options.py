@@ -12,9 +12,9 @@ from coord.cli.amounts import amounts, conditions, costs
 from coord.cli.output import pairs
 from coord.cli.remote import Remote
 from coord.client import TaskOptions
-from coord.task_options.option import Option
-from coord.task_options.table import OPTIONS
-from coord.terminal.options import whole
+from coord.common.task_options.option import Option
+from coord.common.task_options.table import OPTIONS
+from coord.common.terminal.options import whole
 
 
 def _choice(option: Option) -> Callable[[Any], int]:

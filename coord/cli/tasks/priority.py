@@ -10,7 +10,7 @@ import typer
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.client import BulkAction, TaskState
-from coord.terminal.help import PlainCommand
+from coord.common.terminal.help import PlainCommand
 
 Priority = Annotated[
     int,

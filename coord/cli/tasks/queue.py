@@ -24,8 +24,8 @@ from coord.cli.tasks.queue_order import (
 from coord.cli.values import payload_argument
 from coord.client import Client, QueueInfo, RetentionPolicy
 from coord.client.transport.errors import NotFoundError
-from coord.terminal.options import whole
-from coord.terminal.text import counted, duration
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted, duration
 
 app = group("queue", "Task queues.")
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from coord.cli.amounts import period_ms
 from coord.client import FairnessCharge, OrderPolicy, PlacementPolicy, QueueInfo
-from coord.terminal.text import duration
+from coord.common.terminal.text import duration
 
 
 class Order(StrEnum):

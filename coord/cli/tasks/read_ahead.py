@@ -8,7 +8,7 @@ import threading
 from collections import deque
 from typing import Final
 
-from coord.textfiles import LineSplitter
+from coord.common.textfiles import LineSplitter
 
 CHUNK_BYTES: Final = 256 * 1024
 CHUNKS_AHEAD: Final = 16

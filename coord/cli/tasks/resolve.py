@@ -13,8 +13,8 @@ from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.client import Client, CoordError, JournalEntry, RunChange, TaskFilter
 from coord.client.tasks.parked import alike, blocked_by, consequences, for_each, parked_tasks
-from coord.terminal.progress import progress_bar
-from coord.terminal.text import counted
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import counted
 
 _SHOWN_IDS: Final = 5
 _ROW: Final = ("task", "queue", "type", "blocks", Column("reason", wraps=True))

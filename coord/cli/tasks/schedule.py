@@ -24,7 +24,7 @@ from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.cli.workflows.options import AttributesOption
 from coord.client import Client, PermissionDeniedError, Schedule, TaskOptions, TaskSpec
-from coord.durations import period_text
+from coord.common.durations import period_text
 
 _COLUMNS: Final = (
     "name",

@@ -11,8 +11,8 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
 from coord.client import SessionInfo
-from coord.terminal.options import whole
-from coord.terminal.text import duration
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import duration
 
 app = group("session", "Sessions of clients and workers.")
 

@@ -18,7 +18,7 @@ from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_end, wait_for
 from coord.cli.values import payload_argument
 from coord.client import Client, SubmittedTask, TaskOptions, TaskSpec
 from coord.client.transport.errors import NotFoundError
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 MAX_GANG = 128
 

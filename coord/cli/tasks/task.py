@@ -35,8 +35,8 @@ from coord.cli.tasks.views import (
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
 from coord.cli.values import json_argument, payload_argument
 from coord.client import BulkAction, BulkPlan, CoordError, TaskFilter, TaskState
-from coord.terminal.options import whole
-from coord.terminal.text import counted
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
 
 app = group("task", "Tasks: submit, inspect, follow, wait for, cancel and retry.")
 

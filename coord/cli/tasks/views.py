@@ -11,7 +11,7 @@ from typing import Any
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
 from coord.client.types import Task, TaskExplanation, TaskState
-from coord.terminal.text import duration, gist
+from coord.common.terminal.text import duration, gist
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
 

@@ -12,7 +12,7 @@ from coord.cli.remote import Remote
 from coord.cli.tasks.views import state_name, task_json
 from coord.client import Client, Task, TaskState
 from coord.client.transport.errors import CoordError, DefiniteError, NoLeaderError, UnavailableError
-from coord.terminal.text import counted, duration, gist
+from coord.common.terminal.text import counted, duration, gist
 
 LONGEST_WAIT_MS = 366 * 86_400_000
 

@@ -15,7 +15,7 @@ from coord.cli.tasks.session import as_session_id
 from coord.cli.tasks.views import blocker_json, blocker_lines
 from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
 from coord.client.transport.errors import UnimplementedError
-from coord.terminal.text import counted, duration
+from coord.common.terminal.text import counted, duration
 
 MAX_SHOWN = 5
 OF_SESSION = ("locks_held", "ttl_ms", "remaining_ms", "opened_unix_ms")

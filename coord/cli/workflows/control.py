@@ -20,8 +20,8 @@ from coord.cli.workflows.options import NodeName, Reason, WorkflowId
 from coord.cli.workflows.upgrade import upgrade
 from coord.cli.workflows.views import decision_text
 from coord.client import CoordError, NodeState, WorkflowState
-from coord.terminal.options import whole
-from coord.terminal.text import counted
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
 
 _JSON: Final = "JSON|@FILE|-"
 

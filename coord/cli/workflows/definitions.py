@@ -14,8 +14,8 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.client import DefinitionInfo
-from coord.terminal.options import whole
-from coord.terminal.text import counted
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
 from coord.workflow.bundle import Bundle
 
 DefinitionName = Annotated[

@@ -11,7 +11,7 @@ import typer
 from coord.cli.exits import CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote
-from coord.terminal.text import counted
+from coord.common.terminal.text import counted
 from coord.workflow.bundle import Bundle
 from coord.workflow.problems import DefinitionError, Problem
 

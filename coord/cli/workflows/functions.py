@@ -10,7 +10,7 @@ from typing import Any
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.workflows.files import definition_argument
-from coord.terminal.applications import importing_application
+from coord.common.terminal.applications import importing_application
 
 
 def is_function(text: str) -> bool:

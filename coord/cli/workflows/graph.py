@@ -16,8 +16,8 @@ from coord.cli.workflows.names import short_names
 from coord.cli.workflows.views import about, progress_text
 from coord.client import NodeState, WorkflowNode
 from coord.client.workflows.convert import nodes_of
-from coord.terminal.lanes import draw_lanes
-from coord.terminal.text import printable
+from coord.common.terminal.lanes import draw_lanes
+from coord.common.terminal.text import printable
 from coord.workflow.bundle import Bundle
 
 SYMBOLS: Final = {

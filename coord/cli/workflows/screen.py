@@ -18,7 +18,7 @@ from coord.cli.workflows.graph import COLOURS, SYMBOLS
 from coord.cli.workflows.names import name_below, short_names
 from coord.cli.workflows.views import about, progress_text
 from coord.client import NodeState, Workflow, WorkflowNode
-from coord.terminal.text import duration, printable
+from coord.common.terminal.text import duration, printable
 
 _BAR: Final = 24
 _WIDE: Final = 80

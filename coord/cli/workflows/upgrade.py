@@ -14,7 +14,7 @@ from coord.cli.workflows.facts import search_argument
 from coord.cli.workflows.functions import any_definition
 from coord.cli.workflows.options import WhereOption
 from coord.client import UpgradeResult, WorkflowState
-from coord.terminal.text import counted
+from coord.common.terminal.text import counted
 
 _STATES: Final = ("running", "paused")
 

@@ -18,7 +18,7 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.terminal.text import counted, duration, gist
+from coord.common.terminal.text import counted, duration, gist
 
 _ENDS: Final = {
     "success": "{}",

@@ -49,7 +49,7 @@ from coord.client import (
     Workflow,
     WorkflowState,
 )
-from coord.terminal.options import whole
+from coord.common.terminal.options import whole
 
 STATES = tuple(str(state) for state in WorkflowState if state)
 

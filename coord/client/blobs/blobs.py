@@ -22,9 +22,9 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.transport.errors import FailedPreconditionError
+from coord.common.pointers import is_pointer
 from coord.pb import blob_pb2 as pb
 from coord.pb import common_pb2
-from coord.pointers import is_pointer
 
 _RESTARTS: Final = 3  # of a read whose blob was replaced
 

@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any, TypeAlias, TypeVar
 
-from coord import clock, textfiles
-from coord.pointers import CHUNK_BYTES
+from coord.common import clock, textfiles
+from coord.common.pointers import CHUNK_BYTES
 
 BlobSource: TypeAlias = (
     bytes

@@ -1,5 +1,5 @@
 """Replaces large values by pointers on the way to the cluster, and pointers by their values on the
-way back. See `coord.pointers`."""
+way back. See `coord.common.pointers`."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from coord.client.tasks.methods import GET_TASK
 from coord.client.transport.errors import CoordError, InvalidArgumentError, NotFoundError
 from coord.client.types import Task
 from coord.client.workflow_types import Workflow
-from coord.pb.task_pb2 import GetTaskRequest
-from coord.pointers import (
+from coord.common.pointers import (
     MARK,
     MAX_INLINE_BYTES,
     MAX_VALUE_BYTES,
@@ -27,6 +26,7 @@ from coord.pointers import (
     parse,
     pieces,
 )
+from coord.pb.task_pb2 import GetTaskRequest
 from coord.workflow.arguments import field_of, input_members
 
 

@@ -22,9 +22,9 @@ from coord.client.transport.errors import (
     InvalidArgumentError,
     UnavailableError,
 )
+from coord.common.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 from coord.pb import blob_pb2 as pb
 from coord.pb import common_pb2
-from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 
 _SERVICE: Final = "/coord.v1.Blobs/"
 WRITE_BLOB = ClientMethod(

@@ -7,7 +7,6 @@ import builtins
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from coord import clock
 from coord.client.boards.requests import LIST_BOARDS, BoardRequests, Write
 from coord.client.boards.types import BoardEntry, BoardInfo
 from coord.client.boards.values import Condition, Update, check_version, decoded, encode, type_like
@@ -15,6 +14,7 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.paging import Pager
 from coord.client.transport.errors import DeadlineError
+from coord.common import clock
 from coord.pb import board_pb2 as pb
 
 T = TypeVar("T")

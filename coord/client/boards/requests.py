@@ -20,11 +20,11 @@ from coord.client.journal_types import JournalCall, JournalEntry
 from coord.client.paging import Pager
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
+from coord.common.pointers import CHUNK_BYTES
+from coord.common.records import dataclass
 from coord.pb import board_pb2 as pb
 from coord.pb import common_pb2
 from coord.pb.blob_pb2 import DeleteBlobRequest
-from coord.pointers import CHUNK_BYTES
-from coord.records import dataclass
 
 _SERVICE: Final = "/coord.v1.Boards/"
 WRITE_BOARD = ClientMethod(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from coord.client.boards.types import BoardEntry
 from coord.client.serializer.annotations import annotation_of
-from coord.durations import backoff
+from coord.common.durations import backoff
 
 _PAUSE_S: Final = (0.002, 0.25)
 _SCALARS: Final = (str, bytes, int, float, NoneType)  # which no function can change in place

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from coord.client.types import TaskState
 from coord.client.workflow_types import Between, FactValue, WorkflowState
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 class BulkAction(StrEnum):

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.pb.erasure_pb2 import Erasable
-from coord.records import dataclass
 
 SOURCES: Final = ("declarations", "schedules", "agents", "mailboxes", "topics")
 """These start runs, so they are removed first."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from coord.client.journal_types import JournalEntry
 from coord.client.workflow_types import Workflow, WorkflowEvent
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

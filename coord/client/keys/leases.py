@@ -8,14 +8,14 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Final
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.lost import LostEvent
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import ClientClosedError, CoordError, NotFoundError
+from coord.common import clock
+from coord.common.records import dataclass
 from coord.pb import etcd_rpc_pb2 as pb
-from coord.records import dataclass
 
 _SERVICE: Final = "/etcdserverpb.Lease/Lease"
 GRANT = ClientMethod(_SERVICE + "Grant", pb.LeaseGrantRequest, pb.LeaseGrantResponse)

@@ -10,9 +10,9 @@ from typing import Final, Literal, Protocol
 
 from coord.client.transport.errors import CoordError, DeadlineError
 from coord.client.types import KeyValue
+from coord.common.records import dataclass
 from coord.pb import etcd_kv_pb2 as kv_pb
 from coord.pb import etcd_rpc_pb2 as pb
-from coord.records import dataclass
 
 MAX_UNREAD_BYTES: Final = 4 * 1024 * 1024
 _EVENT_BYTES: Final = 400

@@ -14,7 +14,6 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.keys.watch import MAX_UNREAD_BYTES, Subscription
 from coord.client.transport.channel import Connection
@@ -31,6 +30,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.reading import is_final, read_message, stream_ended
 from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, retry_pause_s
+from coord.common import clock
 from coord.pb import etcd_rpc_pb2 as pb
 
 PATH: Final = "/etcdserverpb.Watch/Watch"

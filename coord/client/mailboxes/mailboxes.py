@@ -7,7 +7,6 @@ import math
 from collections.abc import Iterable
 from typing import Any
 
-from coord import clock
 from coord.client.blobs.large_values import upload_value
 from coord.client.context import ClientContext
 from coord.client.deployments import declarer
@@ -39,6 +38,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.stale import Stale
 from coord.client.values import data_of
+from coord.common import clock
 from coord.pb import mailbox_pb2 as pb
 
 OPEN = ClientMethod(SERVICE + "Open", pb.OpenMailboxRequest, pb.OpenMailboxResponse)

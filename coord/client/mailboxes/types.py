@@ -8,7 +8,7 @@ from dataclasses import field
 from typing import Any, Final
 
 from coord.client.transport.errors import TaskFailedError
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 TOPIC_PREFIX: Final = "mailbox/"
 SUBSCRIPTION: Final = "mailbox"

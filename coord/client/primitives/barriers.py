@@ -6,7 +6,7 @@ from coord.client.durations import Duration, to_ms
 from coord.client.primitives.grants import Wanted, not_acquired
 from coord.client.primitives.listing import Primitive
 from coord.client.transport.errors import OutcomeUnknownError
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

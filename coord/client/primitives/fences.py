@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
+from coord.common.records import dataclass
 from coord.pb import common_pb2, etcd_rpc_pb2
 from coord.pb import fence_pb2 as pb
-from coord.records import dataclass
 
 FENCED_TXN = ClientMethod("/coord.v1.Fences/Txn", pb.FencedTxnRequest, pb.FencedTxnResponse)
 

@@ -18,7 +18,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.lost import LostEvent
@@ -45,9 +44,10 @@ from coord.client.transport.errors import (
     StaleFencingTokenError,
 )
 from coord.client.transport.retry import Deadline
+from coord.common import clock
+from coord.common.records import dataclass
 from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
-from coord.records import dataclass
 
 _MAX_NAME_BYTES = 240  # leaves room for the number behind it
 _GIVE_UP_AGAIN_S = 0.2

@@ -7,7 +7,6 @@ import builtins
 from collections.abc import AsyncGenerator
 from typing import ClassVar, Final
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.paging import Pager
@@ -16,6 +15,7 @@ from coord.client.primitives.methods import GET_LOCK, LIST_LOCKS, OBSERVE_LOCK
 from coord.client.transport.errors import CoordError, IndefiniteError, NotFoundError
 from coord.client.transport.stale import Stale
 from coord.client.types import LockHolder, LockInfo, LockWaiter
+from coord.common import clock
 from coord.pb import lock_pb2 as pb
 
 _POLL_MS: Final = 10_000

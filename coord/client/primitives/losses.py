@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.primitives.methods import AWAIT_LOSS
 from coord.client.session import Session
 from coord.client.transport.errors import CoordError, SessionExpiredError, UnimplementedError
+from coord.common import clock
 from coord.pb import lock_pb2 as pb
 
 _GATHER_S: Final = 0.05

@@ -20,7 +20,7 @@ from coord.client.journal_types import (
     summary_of,
 )
 from coord.client.runs.inputs import StepInputs, step_name
-from coord.pointers import TOO_LARGE_TO_SHOW
+from coord.common.pointers import TOO_LARGE_TO_SHOW
 
 Case = dict[str, Any]
 

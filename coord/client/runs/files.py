@@ -16,8 +16,8 @@ from google.protobuf import json_format
 from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.runs.recordings import Recording, RecordingError
 from coord.client.types import ClaimedTask, Gang
+from coord.common.textfiles import read_text
 from coord.pb.workflow_pb2 import WorkflowPart
-from coord.textfiles import read_text
 
 FORMAT: Final = "coord-run"
 VERSION: Final = 1

@@ -20,10 +20,10 @@ from coord.client.tasks.needs import needs_from
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport.errors import NotFoundError, UnimplementedError
 from coord.client.types import ClaimedTask, TaskState
+from coord.common.pointers import TOO_LARGE_TO_SHOW, is_pointer
 from coord.pb import history_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.workflow_pb2 import WorkflowPart
-from coord.pointers import TOO_LARGE_TO_SHOW, is_pointer
 
 _PINNED: Final = "coord/version="
 _READS: Final = 3  # of a task that restarts while its journal is being read

@@ -8,7 +8,7 @@ from typing import Final, Literal, TypeAlias
 
 from coord.client.task_spec import TaskSpec
 from coord.client.workflow_types import FactValue
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 Overlap: TypeAlias = Literal["allow", "skip", "queue", "cancel"]
 

@@ -10,7 +10,7 @@ The client is thread-safe. It runs the async client's event loop in one backgrou
 from typing import TYPE_CHECKING
 
 from coord.client.sync.client import Board, Client, HeldLease, LockGrant, LostSignal, Watch
-from coord.moved import former_names
+from coord.common.moved import former_names
 
 __all__ = ["Board", "Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import os
 
-from coord.backup.manifest import BackupInfo
 from coord.client import backups as _async
 from coord.client.durations import Duration
 from coord.client.sync.loop import BlockingLoop
+from coord.storage.backup.manifest import BackupInfo
 
 __all__ = ["Backups"]
 

@@ -22,7 +22,7 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DeadlineError, FailedPreconditionError
 from coord.client.transport.retry import end_of_wait
 from coord.client.transport.stale import Stale
-from coord.durations import backoff
+from coord.common.durations import backoff
 from coord.pb import wait_pb2 as pb
 from coord.pb.common_pb2 import RequestHeader
 from coord.pb.task_pb2 import GetTaskRequest

@@ -30,7 +30,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.read_only import check_may_write
 from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 MAX_BATCH_ITEMS = 1_000
 MAX_BATCH_BYTES = 2 * 1024 * 1024

@@ -16,7 +16,6 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
-from coord import clock
 from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, SessionKeeper
 from coord.client.tasks.batching import let_callers_go_on
@@ -31,8 +30,9 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.retry import SHARED_CALL_GRACE_S, Caller, Deadline, latest
 from coord.client.types import ClaimedTask
+from coord.common import clock
+from coord.common.records import dataclass
 from coord.pb import task_pb2 as pb
-from coord.records import dataclass
 
 MAX_CLAIM_TASKS = 1_000
 MIN_POLL_TIMEOUT_MS = 2_000

@@ -18,7 +18,7 @@ from coord.client.tasks.output_reader import Reader
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.types import TaskState
-from coord.durations import backoff
+from coord.common.durations import backoff
 from coord.pb import output_pb2 as pb
 
 READ_OUTPUT: Final = ClientMethod(

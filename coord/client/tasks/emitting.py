@@ -12,10 +12,10 @@ import threading
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from coord import clock
 from coord.client.tasks.emitted import Emitted, encode
 from coord.client.tasks.slots import Key
 from coord.client.transport.errors import CoordError, DefiniteError
+from coord.common import clock
 from coord.pb import output_pb2 as pb
 from coord.pb.task_pb2 import ItemResult
 

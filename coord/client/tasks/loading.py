@@ -8,14 +8,14 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final
 
-from coord import clock
 from coord.client.blobs.large_values import resolved
 from coord.client.blobs.transfer import Owner
 from coord.client.context import ClientContext
 from coord.client.tasks.held import HeldTasks
 from coord.client.transport.errors import CoordError, IndefiniteError
 from coord.client.types import ClaimedTask, HeartbeatItem
-from coord.pointers import MARK, is_pointer
+from coord.common import clock
+from coord.common.pointers import MARK, is_pointer
 
 _AGAIN_MS: Final = 1_000
 

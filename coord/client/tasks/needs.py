@@ -9,8 +9,8 @@ from typing import Any, Final
 from coord.client.durations import to_ms
 from coord.client.task_spec import TaskSpec
 from coord.client.types import ConcurrencyStrategy
+from coord.common.task_options.table import OPTIONS
 from coord.pb import scheduling_pb2 as pb
-from coord.task_options.table import OPTIONS
 from coord.workflow.requirements import requirement_of, text_of
 
 NEEDS: Final = tuple(one.name for one in OPTIONS if one.in_needs)

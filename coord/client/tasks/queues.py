@@ -22,9 +22,9 @@ from coord.client.types import (
     RetentionPolicy,
     TaskState,
 )
+from coord.common.pointers import MAX_INLINE_BYTES
 from coord.pb import activity_pb2, common_pb2
 from coord.pb import task_pb2 as pb
-from coord.pointers import MAX_INLINE_BYTES
 
 _SERVICE = "/coord.v1.Tasks/"
 LIST_QUEUES = ClientMethod(

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 MAX_STATED = 1_000  # the most credit that a node accepts: what one claim can take
 Key = tuple[str, int]  # a task, and the fencing token under which it is held

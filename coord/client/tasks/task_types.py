@@ -15,10 +15,10 @@ from coord.client.tasks.convert import spec_from
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError
 from coord.client.transport.stale import Stale
+from coord.common.records import dataclass
+from coord.common.task_options.table import OPTIONS
 from coord.pb import common_pb2
 from coord.pb import task_type_pb2 as pb
-from coord.records import dataclass
-from coord.task_options.table import OPTIONS
 
 _SERVICE: Final = "/coord.v1.TaskTypes/"
 DECLARE_TYPES = ClientMethod(

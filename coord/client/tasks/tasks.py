@@ -65,10 +65,10 @@ from coord.client.types import (
     takes_task_options,
 )
 from coord.client.values import data_of
+from coord.common.tracing.active import active_tracer
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
-from coord.tracing.active import active_tracer
 
 _SERVICE = "/coord.v1.Tasks/"
 SUBMIT = ClientMethod(

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from coord.client.types import SubmittedTask
 from coord.client.workflow_types import StartedWorkflow
+from coord.common.tracing.active import active_tracer
+from coord.common.tracing.baggage import outgoing_baggage
+from coord.common.tracing.conventions import messaging
 from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
-from coord.tracing.active import active_tracer
-from coord.tracing.baggage import outgoing_baggage
-from coord.tracing.conventions import messaging
 
 if TYPE_CHECKING:
-    from coord.tracing.spans import Span
+    from coord.common.tracing.spans import Span
 
 _Tasks = TypeVar("_Tasks", bound=Sequence[SubmittedTask])
 _NO_TRACE: Final = TraceContext()

@@ -7,7 +7,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import aclosing
 
-from coord import clock
 from coord.client.blobs.large_values import has_pointers, whole_task
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
@@ -22,6 +21,7 @@ from coord.client.transport.errors import (
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.shared_waits import WAIT_TASK
 from coord.client.types import Task
+from coord.common import clock
 from coord.pb import task_pb2 as pb
 
 WAIT_TASKS = ClientMethod(

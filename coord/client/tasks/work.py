@@ -13,7 +13,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from types import TracebackType
 from typing import Any, Final
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
@@ -29,6 +28,7 @@ from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError, CoordError, SessionExpiredError
 from coord.client.transport.retry import Deadline
 from coord.client.types import ClaimedTask, EndingTask, LostTask, TaskHandle, TaskState
+from coord.common import clock
 from coord.pb import common_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.output_pb2 import EmitItem, EmitRequest

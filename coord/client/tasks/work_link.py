@@ -20,7 +20,6 @@ from collections.abc import Callable, Collection, Coroutine, Sequence
 from itertools import islice
 from typing import Any, Final, cast
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, Ticket
@@ -39,9 +38,10 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, Deadline, retry_pause_s
 from coord.client.types import EndingTask, LostTask
+from coord.common import clock
+from coord.common.records import dataclass
 from coord.pb import task_pb2 as pb
 from coord.pb import work_pb2
-from coord.records import dataclass
 
 # The number of sequences given to the node in advance, so that it need not wait before it claims
 # again.

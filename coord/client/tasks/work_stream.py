@@ -14,10 +14,10 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
-from coord import clock
 from coord.client.tasks.methods import COMPLETE, EMIT, FAIL, HEARTBEAT, RELEASE
 from coord.client.transport.errors import CoordError, OutcomeUnknownError, from_rpc_error
 from coord.client.transport.pending import Pending
+from coord.common import clock
 from coord.pb import work_pb2 as pb
 
 PATH: Final = "/coord.v1.Work/Work"

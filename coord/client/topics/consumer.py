@@ -7,13 +7,13 @@ import contextlib
 from collections import deque
 from typing import Final
 
-from coord import clock
 from coord.client.durations import Duration
 from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.polling import despite_outages
 from coord.client.topics.types import Delivery
 from coord.client.transport.errors import ClientClosedError, CoordError
+from coord.common import clock
 from coord.pb import topic_pb2 as pb
 
 _LEFT: Final = "the consumer left its loop before it finished the message"

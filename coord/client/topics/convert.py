@@ -21,8 +21,8 @@ from coord.client.topics.types import (
 )
 from coord.client.transport.errors import NotFoundError
 from coord.client.values import data_of
+from coord.common.pointers import MAX_INLINE_BYTES, is_pointer, parse
 from coord.pb import topic_pb2 as pb
-from coord.pointers import MAX_INLINE_BYTES, is_pointer, parse
 
 T = TypeVar("T")
 M = TypeVar("M", bound=TopicMessage)

@@ -13,10 +13,10 @@ from coord.client.tasks.convert import spec_message
 from coord.client.tasks.tasks import SUBMIT
 from coord.client.topics.types import Delivery
 from coord.client.transport.errors import FailedPreconditionError
+from coord.common.tracing.baggage import BAGGAGE_HEADER
 from coord.pb.common_pb2 import TraceContext
 from coord.pb.task_pb2 import SubmitRequest
 from coord.pb.workflow_pb2 import CommittedAck
-from coord.tracing.baggage import BAGGAGE_HEADER
 
 _LEVEL: Final = 9
 

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
-from coord import clock
 from coord.client.transport.errors import CoordError, OutcomeUnknownError
 from coord.client.transport.retry import Deadline
+from coord.common import clock
 
 T = TypeVar("T")
 

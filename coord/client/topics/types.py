@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

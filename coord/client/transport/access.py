@@ -12,14 +12,14 @@ from collections.abc import Iterable
 from typing import Final
 from urllib.parse import quote
 
-from coord import clock
-from coord.channels import INSECURE, Pem, Security
 from coord.client.transport.endpoints import are_given, endpoints_of
 from coord.client.transport.errors import CoordError, no_trust
 from coord.client.transport.roots import Speaks, ask_roots, greet, roots_of
 from coord.client.transport.stand_in import StandIn, served_cluster, stand_in
 from coord.client.transport.wording import HUNG_UP
+from coord.common import clock
 from coord.embedded.sockets import socket_of
+from coord.security.channels import INSECURE, Pem, Security
 from coord.security.credentials import (
     Credentials,
     CredentialsSource,

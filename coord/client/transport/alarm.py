@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from coord import clock
+from coord.common import clock
 
 Key = TypeVar("Key")
 
@@ -16,8 +16,8 @@ _MIN_GAP_S = 0.01
 
 
 class Alarm:
-    """An alarm on the clock of `coord.clock`. `look(now_s)` ends what is due, and returns the next
-    deadline, or infinity."""
+    """An alarm on the clock of `coord.common.clock`. `look(now_s)` ends what is due, and returns
+    the next deadline, or infinity."""
 
     def __init__(self, look: Callable[[float], float]) -> None:
         self._look = look

@@ -16,8 +16,6 @@ import grpc
 import grpc.aio
 from google.protobuf.message import Message
 
-from coord import clock
-from coord.channels import FIXED_WINDOW, aio_channel
 from coord.client.transport.access import Access
 from coord.client.transport.errors import (
     CoordError,
@@ -31,7 +29,9 @@ from coord.client.transport.forks import note_use
 from coord.client.transport.patience import Patience
 from coord.client.transport.roots import naming_proxy
 from coord.client.transport.stream import MAX_CALL_BYTES, CallStream, NoStreamsError
-from coord.records import dataclass
+from coord.common import clock
+from coord.common.records import dataclass
+from coord.security.channels import FIXED_WINDOW, aio_channel
 
 Req = TypeVar("Req", bound=Message)
 Rep = TypeVar("Rep", bound=Message)

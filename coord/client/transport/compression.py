@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 from zlib import crc32
 
-from coord import clock
-from coord.pointers import MARK
+from coord.common import clock
+from coord.common.pointers import MARK
 
 if TYPE_CHECKING:
     from zstandard import ZstdCompressor

@@ -24,14 +24,14 @@ from collections.abc import Collection, Iterable
 
 from google.protobuf.message import Message
 
-from coord import clock
 from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.elections import ELECTION_WAIT_S, ElectionWatch
 from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
 from coord.client.transport.liveness import NODE_STATUS, STREAMED_STATUS, Liveness
 from coord.client.transport.patience import CROWD, MAX_CROWDING, MAX_SLOWNESS
-from coord.durations import backoff
+from coord.common import clock
+from coord.common.durations import backoff
 from coord.pb import cluster_pb2 as pb
 
 STATUS = ClientMethod("/coord.v1.Cluster/Status", pb.StatusRequest, pb.StatusResponse, alone=True)

@@ -15,10 +15,10 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import count
 
-from coord import clock
 from coord.client.transport.alarm import Deadlines
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.patience import PROMPT_S
+from coord.common import clock
 from coord.pb import cluster_pb2 as pb
 
 NODE_STATUS = ClientMethod(

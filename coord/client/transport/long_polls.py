@@ -14,10 +14,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final, NoReturn
 
-from coord import clock
 from coord.client.transport.channel import ClientMethod, Connection, Rep
 from coord.client.transport.errors import CoordError
 from coord.client.transport.retry import Caller, Deadline
+from coord.common import clock
 
 _LONG_POLL_MS: Final = 60_000
 _SHORT_POLLS: Final = 8  # concurrent ones, before the others become long

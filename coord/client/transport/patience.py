@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord import clock
-from coord.durations import backoff
+from coord.common import clock
+from coord.common.durations import backoff
 
 MOST: Final = 8
 CALM_S: Final = 10.0

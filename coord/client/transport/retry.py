@@ -18,7 +18,6 @@ from collections.abc import Callable, Coroutine, Iterable
 from operator import attrgetter
 from typing import Any, cast
 
-from coord import clock
 from coord.client.transport.channel import ClientMethod, Connection, Metadata, Rep, Req
 from coord.client.transport.discovery import Discovery
 from coord.client.transport.errors import (
@@ -39,7 +38,8 @@ from coord.client.transport.errors import (
 from coord.client.transport.liveness import ANSWER_WITHIN_S
 from coord.client.transport.read_only import check_may_write
 from coord.client.transport.stale import Stale
-from coord.durations import backoff
+from coord.common import clock
+from coord.common.durations import backoff
 
 ATTEMPT_TIMEOUT_S = 4.0  # more than a follower waits for a leader (2 s), less than most time-outs
 BACKOFF_MIN_S = 0.02

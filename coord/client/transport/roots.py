@@ -17,7 +17,6 @@ from typing import Any, Final, NamedTuple
 import grpc
 import grpc.aio
 
-from coord.channels import DIRECT, Pem, Security, aio_channel
 from coord.client.transport.errors import (
     CoordError,
     UnauthenticatedError,
@@ -26,6 +25,7 @@ from coord.client.transport.errors import (
     no_trust,
 )
 from coord.pb import auth_pb2 as pb
+from coord.security.channels import DIRECT, Pem, Security, aio_channel
 from coord.security.identity import NODE_NAME
 from coord.security.proxies import Proxy, host_of, proxy_for
 from coord.security.tokens import fingerprints_in

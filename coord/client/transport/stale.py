@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import field
 
 from coord.client.transport.channel import Metadata
-from coord.durations import Duration, to_ms
-from coord.records import dataclass
+from coord.common.durations import Duration, to_ms
+from coord.common.records import dataclass
 
 _ASK_KEY = "coord-max-stale-ms"
 _AGE_KEY = "coord-age-ms"

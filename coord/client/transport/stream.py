@@ -14,7 +14,6 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
-from coord import clock
 from coord.client.transport.errors import (
     CoordError,
     OutcomeUnknownError,
@@ -25,6 +24,7 @@ from coord.client.transport.errors import (
     from_rpc_error,
 )
 from coord.client.transport.pending import Pending
+from coord.common import clock
 from coord.pb import stream_pb2 as pb
 
 CALLS_PATH: Final = "/coord.v1.Stream/Calls"

@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from coord import clock
 from coord.client.blobs.large_values import whole_workflow
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
@@ -16,8 +15,9 @@ from coord.client.transport.errors import DeadlineError, FailedPreconditionError
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.workflow_types import NodeState, Workflow, WorkflowNode
 from coord.client.workflows.convert import workflow_from
+from coord.common import clock
+from coord.common.records import dataclass
 from coord.pb import workflow_pb2 as pb
-from coord.records import dataclass
 from coord.workflow.problems import did_you_mean
 
 # Shared: workflows that end together are heard of together, and their callers go on together.

@@ -53,10 +53,10 @@ from coord.client.workflows.definitions import AnyDefinition, definition_of, ver
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.upgrading import Upgrade
 from coord.client.workflows.waiting import Waiter
+from coord.common.pointers import MARK, MAX_INLINE_BYTES, TOO_LARGE_TO_SHOW
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.pb.common_pb2 import RequestHeader, TraceContext
-from coord.pointers import MARK, MAX_INLINE_BYTES, TOO_LARGE_TO_SHOW
 from coord.workflow.bundle import Bundle
 
 _SERVICE = "/coord.v1.Workflows/"

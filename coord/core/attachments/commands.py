@@ -7,6 +7,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from coord.common.pointers import CHUNK_BYTES, MAX_BLOB_BYTES, MAX_VALUE_BYTES, pointer_to
+from coord.common.records import NamedTuple, dataclass
 from coord.core.attachments.state import BlobTables, check, make_tables, rebuild, tables_size
 from coord.core.base.access import ISOLATION_LEVEL, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes, invalid, too_large, validate_name
@@ -32,8 +34,6 @@ from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.operations.common import span_of_workflow, workflow_here
 from coord.core.workflows.state.records import TERMINAL
-from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES, MAX_VALUE_BYTES, pointer_to
-from coord.records import NamedTuple, dataclass
 
 _HASHED_BYTES_A_US: Final = 400
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any
 
+from coord.common.pointers import parse
+from coord.common.records import NamedTuple
 from coord.core.attachments.state import blob_tables
 from coord.core.base.paging import STEP_ROWS
 from coord.core.base.refusal import Rejected
@@ -20,8 +22,6 @@ from coord.core.workflows.data.results import result_count, results_of
 from coord.core.workflows.errors import workflow_not_found
 from coord.core.workflows.state.records import is_handler
 from coord.core.workflows.state.tables import find_workflow
-from coord.pointers import parse
-from coord.records import NamedTuple
 
 
 class BlobInfo(NamedTuple):

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
+from coord.common.pointers import is_pointer, parse
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
@@ -22,7 +23,6 @@ from coord.core.blobs.store import (
 from coord.core.state import State
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.state.tables import FlowTables
-from coord.pointers import is_pointer, parse
 
 
 class BlobTables:

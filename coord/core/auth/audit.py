@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coord.audit_chain import NO_HASH, chain_hash
+from coord.common.audit_chain import NO_HASH, chain_hash
+from coord.common.records import dataclass
 from coord.core.auth import legacy
 from coord.core.auth.grants import MANAGES_SECURITY
 from coord.core.auth.records import AuditNote, AuditRecord
@@ -22,7 +23,6 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec
 from coord.core.state import State
-from coord.records import dataclass
 
 _SHARED_MS: Final = 60_000
 _MAX_TEXT: Final = 256

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from coord.audit_chain import chain_hash
+from coord.common.audit_chain import chain_hash
 from coord.core.auth.records import AuditRecord
 from coord.core.auth.state import (
     LEASE_TIMER,

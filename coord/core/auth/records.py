@@ -6,9 +6,9 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Span
 from coord.core.base.table import GivenRow, Row
-from coord.records import NamedTuple, dataclass
 
 ALL_NAMESPACES: Final = "*"
 _TOKEN_PREFIX: Final = "k"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.auth import legacy
 from coord.core.auth.errors import (
     join_refused,
@@ -44,7 +45,6 @@ from coord.core.domain import CommandSpec, always
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.records import serial_of
-from coord.records import NamedTuple, dataclass
 
 _HASH_BYTES: Final = 32
 _HEXADECIMAL: Final = frozenset("0123456789abcdef")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.auth import legacy
 from coord.core.auth.audit import append, never_audited
 from coord.core.auth.errors import (
@@ -43,7 +44,6 @@ from coord.core.base.request import Done
 from coord.core.cluster.state import guard, is_guarded
 from coord.core.domain import CommandSpec
 from coord.core.state import State
-from coord.records import dataclass
 
 _VERBS: Final = tuple(Verb)
 _THINGS: Final = tuple(Thing)

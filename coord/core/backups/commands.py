@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.backups.state import (
     BACKUPS_LEVEL,
     Backups,
@@ -22,7 +23,6 @@ from coord.core.base.request import Done
 from coord.core.base.table import Table
 from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
-from coord.records import dataclass
 
 TAKES_BACKUPS: Final = (Need(Verb.READ, Thing.BACKUP),)
 _MAX_UNIX_MS: Final = 1 << 53

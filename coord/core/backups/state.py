@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.limits import Limits
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.state import State
-from coord.records import NamedTuple
 
 BACKUPS_LEVEL: Final = 8
 _KEY: Final = 0

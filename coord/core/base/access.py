@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from enum import StrEnum
 from typing import Any, Final
 
-from coord.records import NamedTuple
+from coord.common.records import NamedTuple
 
 
 class Verb(StrEnum):

@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import MISSING, fields
 from typing import Any, Final
 
-from coord.checksum import crc32
+from coord.common.checksum import crc32
 from coord.core.base.values import Compressed, Ref, Value, crc_of, size_of
 
 DERIVED_LEVEL: Final = 8

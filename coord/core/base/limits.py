@@ -5,7 +5,7 @@ They are checked before a command is logged, and again when it is applied.
 
 from __future__ import annotations
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.limits import Limits
-from coord.records import NamedTuple
 
 DEFAULT_LIST_ITEMS: Final = 100
 STEP_ROWS: Final = 2_000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import Thing, Verb
-from coord.records import NamedTuple
 
 
 class Reason(StrEnum):

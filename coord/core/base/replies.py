@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Done
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
-from coord.records import NamedTuple
 
 _REPLY_BYTES: Final = 350
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from enum import Enum, IntEnum
 from typing import Any
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name
-from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final, TypeAlias
 
-from coord.checksum import crc32
+from coord.common.checksum import crc32
+from coord.common.records import NamedTuple
 from coord.core.base.invariants import InvariantViolation, invariant
-from coord.records import NamedTuple
 
 VALUES_LEVEL: Final = 8
 """The feature level from which the state holds references."""

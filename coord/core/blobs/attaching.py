@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.common.pointers import MARK, POINTER_BYTES, STRAY_MARK, is_pointer, parse
 from coord.core.base.bounds import invalid
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.errors import upload_not_found
 from coord.core.blobs.store import BLOBS_LEVEL, DELETED, Blob, BlobStore
-from coord.pointers import MARK, POINTER_BYTES, STRAY_MARK, is_pointer, parse
 
 PAYLOAD: Final = "payload"
 RESULT: Final = "result"

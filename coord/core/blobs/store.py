@@ -2,20 +2,21 @@
 
 A *content* is a sequence of chunks. It begins as an upload, and lives while that has not expired or
 a blob refers to it. A *blob* gives a content to an owner: a name, or a task or workflow that holds
-a pointer to it (`coord.pointers`). A fork or a nested workflow gets a blob of its own, with the
-same content. Later entries remove the blobs of purged owners and the chunks of unused contents."""
+a pointer to it (`coord.common.pointers`). A fork or a nested workflow gets a blob of its own, with
+the same content. Later entries remove the blobs of purged owners and the chunks of unused
+contents."""
 
 from __future__ import annotations
 
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import Value, size_of
-from coord.records import NamedTuple, dataclass
 
 BLOBS_LEVEL: Final = 8
 UPLOAD_TIMER: Final = 235  # ident: serial of the content

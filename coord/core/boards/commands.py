@@ -8,6 +8,8 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from coord.common.pointers import POINTER_BYTES
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, invalid, validate_name
 from coord.core.base.context import Context
@@ -42,8 +44,6 @@ from coord.core.state import State
 from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import Task
-from coord.pointers import POINTER_BYTES
-from coord.records import NamedTuple, dataclass
 
 _WRITE_US: Final = 40
 _ROWS_A_STEP: Final = 4

@@ -11,6 +11,7 @@ from dataclasses import field
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.blobs.store import BlobStore
@@ -25,7 +26,6 @@ from coord.core.boards.store import (
 )
 from coord.core.tasks.boards import BoardConflict
 from coord.core.tasks.records import serial_of
-from coord.records import NamedTuple, dataclass
 
 HISTORY_LEVEL: Final = 9
 OUTSIDE: Final = ""  # a writer that is not part of the workflow; every fork keeps its writes

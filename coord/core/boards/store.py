@@ -12,13 +12,13 @@ from enum import Enum
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import Value, size_of
 from coord.core.blobs.store import BlobStore
-from coord.records import NamedTuple, dataclass
 
 BOARDS_LEVEL: Final = 8
 ALL_KEYS: Final = ""

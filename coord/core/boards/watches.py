@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import invalid, validate_name
 from coord.core.base.context import Context
@@ -22,7 +23,6 @@ from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_tas
 from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.commands.shared import validate_lease
 from coord.core.tasks.records import serial_of
-from coord.records import dataclass
 
 
 @dataclass(slots=True)

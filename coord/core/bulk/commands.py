@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_range, check_utf8_size, validate_name
 from coord.core.base.context import Context
@@ -46,7 +47,6 @@ from coord.core.workflows.operations.redrive import plan_resume
 from coord.core.workflows.state.history import user_of
 from coord.core.workflows.state.records import Why, Workflow, WorkflowState
 from coord.core.workflows.state.tables import FlowTables, find_workflow
-from coord.records import NamedTuple, dataclass
 
 _TASK_US: Final = 25
 _MAX_REVISION: Final = (1 << 64) - 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.paging import Step
 from coord.core.base.request import Labels
 from coord.core.bulk.rules import is_covered, task_exclusion, workflow_exclusion
@@ -20,7 +21,6 @@ from coord.core.workflows.queries.reasons import whole_reason
 from coord.core.workflows.state.records import Facts
 from coord.core.workflows.state.search_index import Ranges, has_all, is_within
 from coord.core.workflows.state.tables import flow_tables
-from coord.records import NamedTuple
 
 _STEP_ROWS: Final = 500
 

@@ -11,6 +11,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, invalid, validate_name
 from coord.core.base.context import Context
@@ -43,7 +44,6 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.state.tables import FlowTables
-from coord.records import NamedTuple, dataclass
 
 _CLEARED_AT_ONCE: Final = 500
 _REMOVAL_US: Final = 15

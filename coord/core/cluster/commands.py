@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, out_of_range
 from coord.core.base.context import Context
@@ -27,7 +28,6 @@ from coord.core.cluster.state import (
 )
 from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 _MAX_LEVEL: Final = 1_000
 _MAX_QUOTA: Final = 1 << 53

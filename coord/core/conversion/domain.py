@@ -12,6 +12,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
@@ -19,7 +20,6 @@ from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.values import VALUES_LEVEL
 from coord.core.domain import Chore, Domain, ValueTable
 from coord.core.state import State
-from coord.records import NamedTuple
 
 BYTES_AT_ONCE: Final = 1_048_576  # hashing them takes 3 ms; the last row may exceed this
 _ROWS_FOR_A_STEP: Final = 4

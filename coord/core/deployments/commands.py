@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, invalid, validate_name
 from coord.core.base.context import Context
@@ -27,7 +28,6 @@ from coord.core.state import State
 from coord.core.tasks.errors import task_not_found
 from coord.core.workflows.operations.common import workflow_here
 from coord.core.workflows.state.tables import version_of
-from coord.records import dataclass
 
 WHOLE: Final = 100  # percent
 _MAX_MOVES: Final = 1_000

@@ -6,10 +6,10 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.deployments.state import DeploymentTables
 from coord.core.scheduling.versions import MAX_VERSIONS
 from coord.core.state import State
-from coord.records import NamedTuple
 
 _MAX_LOOKED_AT: Final = 10 * MAX_VERSIONS
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import astuple
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
@@ -19,7 +20,6 @@ from coord.core.scheduling.versions import VERSIONS_LEVEL, Versions, version_in
 from coord.core.state import State
 from coord.core.workflows.state.records import TERMINAL
 from coord.core.workflows.state.tables import FlowTables
-from coord.records import dataclass
 
 _MOVE_BYTES: Final = 500
 

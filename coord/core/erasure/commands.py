@@ -7,6 +7,7 @@ from dataclasses import field
 from hashlib import sha256
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Needs, Thing, Verb
 from coord.core.base.bounds import check_labels, check_range, invalid
 from coord.core.base.context import Context
@@ -20,7 +21,6 @@ from coord.core.erasure.state import ErasureTables, key_parts
 from coord.core.history.state import Erasure, term
 from coord.core.state import State
 from coord.core.workflows.operations.common import STEP_US
-from coord.records import NamedTuple, dataclass
 
 MAX_KEYS: Final = 250
 ADMINISTERS: Final[Needs] = (Need(Verb.MANAGE, Thing.SECURITY),)

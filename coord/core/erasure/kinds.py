@@ -9,6 +9,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import beginning_with
 from coord.core.base.context import Context
 from coord.core.base.names import Name
@@ -35,7 +36,6 @@ from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.lifecycle import delete_topic
 from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.workflows.operations.definitions import DELETE_DEFINITION, DeleteDefinition
-from coord.records import NamedTuple
 
 KEYS: Final = "key_prefixes"
 HISTORY: Final = "history"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.table import Table
 from coord.core.boards.store import BoardStore
 from coord.core.history.state import HistoryTables
@@ -13,7 +14,6 @@ from coord.core.mailboxes.state import MailboxTables
 from coord.core.schedules.state import ScheduleTables
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.state.tables import FlowTables
-from coord.records import NamedTuple
 
 _MAX_DIGITS: Final = 18  # SQLite stores signed 64-bit integers
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE, end_of
 from coord.core.base.refusal import Rejected
 from coord.core.explain.blockers import blocked_count, workers_of
@@ -13,7 +14,6 @@ from coord.core.tasks.queues.quota import full_by, kept_tasks
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.transitions import oldest_ready_since_ms
-from coord.records import NamedTuple
 
 
 class QueueInfo(NamedTuple):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
 from coord.core.children.state import ChildTables
@@ -19,7 +20,6 @@ from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import CLAIMED, READY
 from coord.core.tasks.transitions import keeps_key
 from coord.core.workflows.state.records import TERMINAL
-from coord.records import NamedTuple
 
 HELD_BY_PARENT: Final = "HELD_BY_PARENT"
 _MAX_SHOWN: Final = 20

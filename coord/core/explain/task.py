@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
@@ -30,7 +31,6 @@ from coord.core.tasks.queues.turns import blocks_key, is_ordered
 from coord.core.tasks.records import Task, serial_of, task_id_of
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
-from coord.records import NamedTuple
 
 _SHOWN_STUCK: Final = 5
 _SAID_APART: Final = frozenset({"QUEUE_PAUSED", BEHIND, NO_WORKERS})  # also without a blocker

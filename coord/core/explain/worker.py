@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted
@@ -40,7 +41,6 @@ from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import serial_of_rank, task_id_of
-from coord.records import NamedTuple
 
 _MAX_CLASSES_SEEN: Final = 4_096  # of all queues together
 _MAX_BLOCKERS: Final = 20  # of each queue

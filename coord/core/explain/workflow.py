@@ -8,6 +8,7 @@ from heapq import merge
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
@@ -46,7 +47,6 @@ from coord.core.workflows.state.records import (
     has_ended,
 )
 from coord.core.workflows.state.tables import FlowTables, find_workflow, flow_tables, unended_needs
-from coord.records import NamedTuple
 
 _MAX_EXPLAINED: Final = 100
 """Nodes that are explained; a workflow with more says so in its summary."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sized
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range
 from coord.core.base.context import Context
@@ -23,7 +24,6 @@ from coord.core.tasks.extensions import DISK, EXTENSIONS_LEVEL, MEMORY, Extensio
 from coord.core.tasks.transitions import arm
 from coord.core.workflows.lifecycle import transitions as workflows
 from coord.core.workflows.state.records import TERMINAL
-from coord.records import dataclass
 
 _MAX_BYTES: Final = 1 << 62
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_range, invalid, validate_name
 from coord.core.base.context import Context
@@ -28,7 +29,6 @@ from coord.core.tasks.attempts.model_calls import CALLS_LEVEL
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
-from coord.records import dataclass
 
 _MIN_RETENTION_MS: Final = 1_000
 _MAX_BUDGET_BYTES: Final = 1 << 53

@@ -1,7 +1,7 @@
 """The settings of the run history, the queues that have opted out, and the recent erasures.
 
-The history itself is derived data, which each node keeps in `coord.history`. Erasures are in the
-state so that they also reach a node that catches up by snapshot."""
+The history itself is derived data, which each node keeps in `coord.node.history`. Erasures are in
+the state so that they also reach a node that catches up by snapshot."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.state import State
-from coord.records import NamedTuple
 
 HISTORY_LEVEL: Final = 8
 WIPE_LEVEL: Final = 9

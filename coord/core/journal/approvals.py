@@ -10,9 +10,9 @@ import json
 from collections.abc import Sequence
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Caller
 from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables
-from coord.records import NamedTuple
 
 APPROVALS_LEVEL: Final = 9
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.bounds import MAX_TOKEN, check_range, check_utf8_size, invalid, validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
@@ -17,7 +18,6 @@ from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progress, settle_task
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.transitions import arm
-from coord.records import NamedTuple
 
 _STEP: Final = int(EntryState.STEP)
 

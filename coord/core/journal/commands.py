@@ -10,6 +10,8 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final
 
+from coord.common.pointers import POINTER_BYTES
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import RIGHTS_LEVEL, Access, Thing, Verb
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -78,8 +80,6 @@ from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
-from coord.pointers import POINTER_BYTES
-from coord.records import NamedTuple, dataclass
 
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)

@@ -8,6 +8,7 @@ from dataclasses import field, replace
 from itertools import islice
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
 from coord.core.base.context import Context
@@ -42,7 +43,6 @@ from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.retention import has_payload
 from coord.core.tasks.spec import TaskSpec
-from coord.records import dataclass
 
 _FORK: Final = "task_fork"
 _REUSE: Final = "forked_approval"

@@ -3,7 +3,7 @@
 An input must not cause a refusal, so it counts toward neither the limits of its journal nor the
 quotas of its queue and namespace. Instead, inputs may take half of each quota in addition. One that
 does not fit is replaced by a marker. The leader does the same for the quotas of the cluster
-(`coord.runtime.state_quota`)."""
+(`coord.node.runtime.state_quota`)."""
 
 from __future__ import annotations
 

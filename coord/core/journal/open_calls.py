@@ -9,6 +9,7 @@ import json
 from dataclasses import field, replace
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.values import Value
 from coord.core.journal.state import Entry, EntryState
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, child_in_signal
@@ -16,7 +17,6 @@ from coord.core.tasks.mail import FAILED_REPLY, REPLY
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import CANCELLED
 from coord.core.tasks.tables import TaskTables
-from coord.records import dataclass
 
 _STEP: Final = int(EntryState.STEP)
 _TIMED_OUT: Final = int(EntryState.TIMED_OUT)

@@ -8,13 +8,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.values import size_of
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import Entry, EntryState, JournalTables
 from coord.core.state import State
 from coord.core.tasks.records import Task
-from coord.records import NamedTuple
 
 OUTPUT_KEY: Final = "output\x1foutput;"
 _FIRST_KEY: Final = OUTPUT_KEY + "1;1"

@@ -23,9 +23,9 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError
 from coord.core.base.values import Ref, Value, size_of
-from coord.records import NamedTuple
 
 _FORMAT: Final = 2
 _WITH_INPUTS: Final = 3

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step
@@ -16,7 +17,6 @@ from coord.core.tasks.attempts.leases import check_holder
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import LastAttempt, Task, serial_of
-from coord.records import NamedTuple
 
 MAX_TAIL_BYTES: Final = 65_536
 _MAX_OPEN_BYTES: Final = 16_384

@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_range, invalid, validate_name
 from coord.core.base.context import Context
@@ -46,7 +47,6 @@ from coord.core.tasks.mail import MAILBOX, REPLY
 from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.versioning import offer_again
-from coord.records import dataclass
 
 _PARKED_KEY: Final = "parked\x1fparked;"
 _RESOLVED_KEY: Final = "resolved\x1fresolved;"

@@ -1,4 +1,4 @@
-"""The command with which the leader seals idle journals (`coord.runtime.sealer`).
+"""The command with which the leader seals idle journals (`coord.node.runtime.sealer`).
 
 Sealing moves a journal's outcomes to the value store and packs the rest into one row. The state
 machine needs nothing from the disk to read or reopen such a journal, so sealing is safe at any
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import too_large
 from coord.core.base.context import Context
@@ -20,7 +21,6 @@ from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, JournalTables, count_reference
 from coord.core.state import State
 from coord.core.tasks.records import Task, share_fields, share_sizes
-from coord.records import dataclass
 
 SEALING_LEVEL: Final = 9
 ENTRIES_AT_ONCE: Final = 512  # the last journal of a command may exceed this

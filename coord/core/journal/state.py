@@ -9,6 +9,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
@@ -30,7 +31,6 @@ from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
-from coord.records import NamedTuple, dataclass
 
 ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500

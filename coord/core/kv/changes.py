@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.kv.keys import KeyValue
 from coord.core.kv.store import KvStore
-from coord.records import NamedTuple
 
 PAGE_ROWS: Final = 500
 

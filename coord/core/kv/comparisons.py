@@ -7,9 +7,9 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.kv.budget import RequestBudget
 from coord.core.kv.keys import Draft, KeyValue, interval
-from coord.records import dataclass
 
 
 class CompareResult(IntEnum):

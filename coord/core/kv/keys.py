@@ -10,13 +10,13 @@ from collections.abc import Iterator
 from heapq import merge
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import Span
 from coord.core.base.bounds import check_bytes
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
-from coord.records import NamedTuple
 
 _FROM_KEY_ON: Final = b"\0"
 """As a range_end: every key from `key` on."""

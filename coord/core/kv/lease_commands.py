@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Reason, Rejected, limit_exceeded, refuse
@@ -14,7 +15,6 @@ from coord.core.domain import CommandSpec, always
 from coord.core.kv.store import KvStore
 from coord.core.kv.writes import ROW_US, keys_of_lease, lease_not_found
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 MIN_TTL_S: Final = 2
 MAX_TTL_S: Final = 9_000_000_000

@@ -8,12 +8,12 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.refusal import Rejected
 from coord.core.kv import legacy
 from coord.core.kv.budget import RequestBudget
 from coord.core.kv.history import KvHistory
 from coord.core.kv.keys import Draft, KeyValue, Live, interval, validate_keys
-from coord.records import NamedTuple, dataclass
 
 
 class SortOrder(IntEnum):

@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Final, assert_never
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.invariants import InvariantViolation
@@ -42,7 +43,6 @@ from coord.core.kv.writes import (
     validate_put,
 )
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 _MAX_TXN_DEPTH: Final = 32
 _RANGE_US: Final = 30  # the search for an interval, also in the history

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.kv.keys import KeyValue
 from coord.core.kv.store import KvStore
-from coord.records import NamedTuple
 
 _MAX_PAGE_BYTES: Final = 1_048_576
 

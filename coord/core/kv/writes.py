@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes
 from coord.core.base.context import Context
@@ -22,7 +23,6 @@ from coord.core.kv.keys import Draft, KeyValue, interval, keys_in, rows_in, vali
 from coord.core.kv.leases import max_lease_keys
 from coord.core.kv.store import KvStore, revision_compacted, revision_in_future
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 # The estimated costs of one operation, and of each row that it names.
 OP_US: Final = 6

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -80,7 +81,6 @@ from coord.core.locks.transitions import (
 from coord.core.sessions.holdings import LOCK, SHARE
 from coord.core.sessions.state import held_by
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 
 def _name(command: LockCommand) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import Name
 from coord.core.locks.state import (
     BARRIER,
@@ -23,7 +24,6 @@ from coord.core.locks.state import (
     waiters_of,
 )
 from coord.core.sessions.state import held_by
-from coord.records import NamedTuple
 
 MAX_STEPS: Final = 10_000  # holders and waits that one search looks at
 MAX_LENGTH: Final = 100

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.paging import Step, page_limit
 from coord.core.locks.state import (
@@ -19,7 +20,6 @@ from coord.core.locks.state import (
     waiters_of,
 )
 from coord.core.state import State
-from coord.records import NamedTuple
 
 
 class LockInfo(NamedTuple):

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping
 from enum import Enum
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.sessions.state import SessionTables
-from coord.records import dataclass
 
 LOCK_TIMER: Final = 2  # ident: lock name
 WAIT_TIMER: Final = 3  # ident: (lock name, ticket)

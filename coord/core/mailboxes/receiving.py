@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import check_utf8_size, invalid
 from coord.core.base.context import Context
@@ -31,7 +32,6 @@ from coord.core.topics.delivery import consume, peek
 from coord.core.topics.lifecycle import check_new_topics
 from coord.core.topics.pending import put_back, put_dead
 from coord.core.topics.records import SUBSCRIPTION_BYTES, TOPIC_BYTES, Message
-from coord.records import dataclass
 
 _WAITED: Final = int(EntryState.WAITED)
 

@@ -9,6 +9,7 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
+from coord.common.pointers import is_pointer
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
@@ -35,7 +36,6 @@ from coord.core.tasks.mail import REPLY, RESTARTED, Restart
 from coord.core.tasks.records import LastAttempt, Lease, Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.tasks.versioning import clear_rejections
-from coord.pointers import is_pointer
 
 _STEP: Final = int(EntryState.STEP)
 _SIGNAL: Final = int(EntryState.SIGNAL)

@@ -5,6 +5,7 @@ mailbox when the instance dies or is cancelled, and from there to the next insta
 
 from __future__ import annotations
 
+from coord.common.pointers import is_pointer
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.blobs.attaching import OUTCOME, names_in
@@ -13,7 +14,6 @@ from coord.core.journal.state import RESTART_KEY, Entry, EntryState, add_entry
 from coord.core.mailboxes.state import MailboxTables, SavedState
 from coord.core.mailboxes.turns import content_of, state_entry
 from coord.core.tasks.records import LastAttempt, Task, task_id_of
-from coord.pointers import is_pointer
 
 
 def save_state(ctx: Context, tables: MailboxTables, name: Name, task: Task) -> None:

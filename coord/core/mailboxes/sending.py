@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Any, Final
 
+from coord.common.pointers import STRAY_MARK, is_pointer
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_duration, check_range, invalid
 from coord.core.base.context import Context
@@ -39,8 +41,6 @@ from coord.core.tasks.records import Task
 from coord.core.topics.errors import id_conflict
 from coord.core.topics.publishing import REQUEST_ID, publish_cost, validate_message
 from coord.core.topics.records import TOPIC_PREFIX, NewMessage
-from coord.pointers import STRAY_MARK, is_pointer
-from coord.records import NamedTuple, dataclass
 
 COMMAND_US: Final = 60
 _LONGEST_DETAIL: Final = " " * 128

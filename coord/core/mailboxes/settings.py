@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
+from coord.common.pointers import STRAY_MARK, is_pointer
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import (
     Author,
@@ -49,8 +51,6 @@ from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.workflows.state.rows import spec_in_row, spec_row
-from coord.pointers import STRAY_MARK, is_pointer
-from coord.records import NamedTuple, dataclass
 
 MAX_MEMBERS: Final = 1_000  # of one group
 MAX_AGENTS: Final = 1_000  # in one namespace

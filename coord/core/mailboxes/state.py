@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.authors import Author, author_at, with_author
 from coord.core.base.context import Context
 from coord.core.base.names import Name
@@ -21,7 +22,6 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.topics.records import SUBSCRIPTION, TOPIC_PREFIX, Subscription, Topic
 from coord.core.topics.state import TopicTables
 from coord.core.workflows.state.rows import spec_in_row, spec_row
-from coord.records import NamedTuple, dataclass
 
 GROUP_PREFIX: Final = "group/"  # access rules name a group like a topic with this prefix
 

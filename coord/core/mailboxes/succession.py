@@ -9,6 +9,7 @@ from __future__ import annotations
 from itertools import chain, islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.bounds import invalid
 from coord.core.base.context import Context
 from coord.core.base.lines import Line
@@ -35,7 +36,6 @@ from coord.core.tasks.mail import MAILBOX, awaited_mailboxes, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CLAIMED, DEAD, SUSPENDED
 from coord.core.topics import pending
-from coord.records import NamedTuple
 
 _REVIEWED_AT_A_TIME: Final = 16
 _SUPERSEDED: Final = "its agent has continued without it"

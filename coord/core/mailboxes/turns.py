@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from coord.common.pointers import is_pointer, parse
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.request import labels_of
 from coord.core.base.values import ref_of
@@ -14,8 +16,6 @@ from coord.core.mailboxes.state import MailboxTables
 from coord.core.tasks.mail import mailbox_in, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.topics.records import Message
-from coord.pointers import is_pointer, parse
-from coord.records import NamedTuple
 
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _OF_A_REPLY: Final = '{"delivered"'  # begins the detail of its entry

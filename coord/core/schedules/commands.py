@@ -9,6 +9,8 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Any, Final
 
+from coord.common.pointers import MARK, STRAY_MARK
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import author_in, refuse_task_token
 from coord.core.base.bounds import (
@@ -70,8 +72,6 @@ from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import definition_here
 from coord.core.workflows.state.records import Facts
-from coord.pointers import MARK, STRAY_MARK
-from coord.records import NamedTuple, dataclass
 
 _SERVICE: Final = "coord.v1.Schedules"
 _MIN_EVERY_MS: Final = 100

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.authors import Author
 from coord.core.base.bounds import check_utf8_size, invalid, too_large, validate_name
@@ -20,7 +21,6 @@ from coord.core.schedules.records import MAX_TIME_MS, NEVER, Overlap, Problem, S
 from coord.core.schedules.runs import START_US, cancel_run, check_cancel, grants_of, start_run
 from coord.core.schedules.state import MISSED, SKIPPED, ScheduleTables, schedule_tables
 from coord.core.state import State
-from coord.records import dataclass
 
 MAX_DUE_TIMES: Final = 32  # in one command
 _MIN_RETRY_MS: Final = 1_000

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import end_of
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected
@@ -14,7 +15,6 @@ from coord.core.schedules.records import Overlap, Schedule
 from coord.core.schedules.runs import run_id_of
 from coord.core.schedules.state import is_blocked, schedule_tables
 from coord.core.state import State
-from coord.records import NamedTuple
 
 _CLOCK_SLACK_MS: Final = 60_000
 

@@ -8,6 +8,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.authors import Author
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.refusal import Reason, Rejected
@@ -15,7 +16,6 @@ from coord.core.base.sizes import labels_size
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
-from coord.records import NamedTuple, dataclass
 
 MAX_TIME_MS: Final = 250_000_000_000_000  # before the year 9900, so that calendars can hold it
 NEVER: Final = 1 << 62

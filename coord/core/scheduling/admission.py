@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
@@ -27,7 +28,6 @@ from coord.core.scheduling.placement import could_take, rejects, undeclared_room
 from coord.core.scheduling.state import SchedulingEvent, SchedulingTables
 from coord.core.scheduling.tenants import Tenants
 from coord.core.scheduling.workers import resource_room, suits_class
-from coord.records import NamedTuple
 
 _MAX_LEVELLED: Final = 4_000  # places of tenants that change with what they are charged for
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.sentences import counted, duration_text
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.limits import limits
@@ -23,7 +24,6 @@ from coord.core.scheduling.placement import (
     unmet_conditions,
 )
 from coord.core.scheduling.state import SchedulingTables
-from coord.records import NamedTuple
 
 PLACEMENT: Final = "placement"
 CONCURRENCY: Final = "concurrency"

@@ -10,6 +10,7 @@ from dataclasses import field
 from functools import partial
 from typing import Any, Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -68,7 +69,6 @@ from coord.core.scheduling.versions import (
 from coord.core.sessions.liveness import is_open_here
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
-from coord.records import dataclass
 
 
 def _name(command: LimitCommand) -> str:

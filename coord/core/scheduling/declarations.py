@@ -10,10 +10,10 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.table import GivenRow, Row, Table
-from coord.records import NamedTuple
 
 DECLARATIONS_LEVEL: Final = 9
 MAX_DECLARATIONS: Final = 1_000  # of one kind in one version, because one command applies them

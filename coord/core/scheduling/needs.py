@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.bounds import (
     check_range,
     invalid,
@@ -18,7 +19,6 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.table import GivenRow, Row
-from coord.records import NamedTuple
 
 UNBOUNDED: Final = 1 << 62  # the number of tasks that may start when nothing limits them
 MAX_AMOUNT: Final = (1 << 53) - 1

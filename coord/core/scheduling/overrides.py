@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_range, invalid, validate_name
 from coord.core.base.context import Context
@@ -19,7 +20,6 @@ from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.needs import MAX_AMOUNT
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
-from coord.records import dataclass
 
 
 @dataclass(slots=True)

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.needs import UNBOUNDED, Demands, Op, Term, unmet_term
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.scheduling.workers import Worker, suits_class
-from coord.records import NamedTuple
 
 TYPE: Final = "type"
 LABEL: Final = "label"

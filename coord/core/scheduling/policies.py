@@ -19,12 +19,12 @@ from enum import IntEnum
 from typing import Any, Final
 from zlib import crc32
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.request import Labels
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.workers import Worker, number_label
 from coord.core.sessions.state import Session
-from coord.records import NamedTuple, dataclass
 
 # ---- order
 

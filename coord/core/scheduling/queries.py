@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
 from coord.core.base.paging import STEP_ROWS, Step
 from coord.core.base.refusal import Rejected, session_not_found
@@ -17,7 +18,6 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import WORKER_KIND, held_by
 from coord.core.state import State
-from coord.records import NamedTuple
 
 CLOSED: Final = "closed"
 OPEN: Final = "open"

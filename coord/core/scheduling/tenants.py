@@ -20,10 +20,10 @@ from enum import IntEnum
 from heapq import nlargest, nsmallest
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
-from coord.records import dataclass
 
 STRIDE: Final = 1 << 32  # what a task raises an account by, at weight 1
 TASK: Final = 1_000  # so many milliseconds or tokens count as much as a task that is just counted

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Thing, Verb
 from coord.core.base.bounds import (
     too_large,
@@ -32,7 +33,6 @@ from coord.core.scheduling.declarations import (
     Declared,
 )
 from coord.core.scheduling.needs import Demands, Needs, Op, Term, with_demands
-from coord.records import NamedTuple, dataclass
 
 VERSIONS_LEVEL: Final = 8
 VERSION_LABEL: Final = "coord/version"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.needs import UNBOUNDED, Demands, unmet_term
-from coord.records import dataclass
 
 _MAX_REMEMBERED: Final = 4_096
 _SPEED_LABEL: Final = "speed"

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -42,7 +43,6 @@ from coord.core.sessions.state import (
     tables_size,
 )
 from coord.core.state import State
-from coord.records import NamedTuple, dataclass
 
 _SESSION_KINDS: Final = ("client", "worker")
 _MAX_NONCE_BYTES: Final = 64

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.request import Labels
 from coord.core.sessions.holdings import LOCK, SHARE, TASK
 from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
-from coord.records import NamedTuple
 
 
 class SessionInfo(NamedTuple):

@@ -11,6 +11,7 @@ from dataclasses import field
 from enum import IntEnum
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
@@ -19,7 +20,6 @@ from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.sizes import ITEM_BYTES, labels_size
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError, Table
 from coord.core.batch import Reply
-from coord.records import NamedTuple, dataclass
 
 SESSION_TIMER: Final = 1  # ident: session id
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import Any, Final, Protocol
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
-from coord.records import NamedTuple
 
 BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
 BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.names import Name
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
-from coord.records import dataclass
 
 EXTENSIONS_LEVEL: Final = 9
 EXTENDED_MS: Final = 14 * 86_400_000

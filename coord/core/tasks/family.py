@@ -11,10 +11,10 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
-from coord.records import NamedTuple, dataclass
 
 CHILDREN_LEVEL: Final = 8
 TASK_SIGNAL: Final = "$task:"

@@ -9,12 +9,12 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Any, Final, Protocol
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.table import Row
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
-from coord.records import NamedTuple, dataclass
 
 MAP_ITEM_US: Final = 2  # the cost of one item for a map
 

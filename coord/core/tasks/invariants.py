@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sized
 from typing import Any
 
+from coord.common.records import NamedTuple
 from coord.core.base.invariants import invariant
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.values import Value, same_content
@@ -27,7 +28,6 @@ from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, Task
 from coord.core.tasks.retention import kept_ms, purged_at_ms, stone_ends_ms
 from coord.core.tasks.states import REACHABLE, TaskState
 from coord.core.tasks.transitions import keeps_key
-from coord.records import NamedTuple
 
 
 def check(state: State) -> None:

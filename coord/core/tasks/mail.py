@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
@@ -16,7 +17,6 @@ from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.records import Lease, Task
-from coord.records import NamedTuple
 
 MAILBOXES_LEVEL: Final = 8
 RECOVERY_LEVEL: Final = 9

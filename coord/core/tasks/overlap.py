@@ -7,11 +7,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
 from coord.core.tasks.records import Task
-from coord.records import NamedTuple
 
 
 class ScheduledRun(NamedTuple):

@@ -7,6 +7,7 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
@@ -34,7 +35,6 @@ from coord.core.tasks.retention import kept_ms
 from coord.core.tasks.spec import TaskSpec, copy_options
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.transitions import sorted_index
-from coord.records import NamedTuple
 
 _MAX_MERGED_QUEUES: Final = 64
 

@@ -7,6 +7,7 @@ from dataclasses import field
 from functools import cache, lru_cache
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.table import GivenRow, Row
@@ -17,7 +18,6 @@ from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.attempts.spending import Spending, spending_in, spending_row
 from coord.core.tasks.spec import StoredOptions
 from coord.core.tasks.states import FINISHED, TaskState
-from coord.records import NamedTuple, dataclass
 
 TASK_TIMER: Final = 4  # ident: serial
 RETENTION_TIMER: Final = 5  # ident: (queue name, retention_ms); among `TaskTables.retention_timers`

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import field
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_range, validate_name
 from coord.core.base.context import Context
@@ -30,7 +31,6 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce
 from coord.core.topics.state import TopicTables, topic_tables
-from coord.records import NamedTuple, dataclass
 
 Ranges = Mapping[str, tuple[int, int]]
 """The lowest and the highest value of each setting."""

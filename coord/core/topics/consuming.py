@@ -6,6 +6,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Needs, Thing, Verb
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -57,7 +58,6 @@ from coord.core.topics.records import (
     topic_defaults,
 )
 from coord.core.topics.state import TopicTables, topic_tables
-from coord.records import NamedTuple, dataclass
 
 _RANGES: Final[Ranges] = {
     "ack_wait_ms": (LIMITS.min_ttl_ms, LIMITS.max_duration_ms),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.topics.pending import (
     available,
@@ -30,7 +31,6 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce, rows_for
 from coord.core.topics.state import TopicTables
-from coord.records import NamedTuple, dataclass
 
 # See coord.v1.AckKind.
 ACK: Final = 0

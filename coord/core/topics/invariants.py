@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from coord.common.pointers import is_pointer
 from coord.core.base.invariants import invariant
 from coord.core.state import State
 from coord.core.topics.records import (
@@ -26,7 +27,6 @@ from coord.core.topics.records import (
     value_size,
 )
 from coord.core.topics.state import TopicTables, index_pending, topic_tables
-from coord.pointers import is_pointer
 
 
 def check(state: State) -> None:

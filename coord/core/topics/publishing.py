@@ -8,6 +8,8 @@ from dataclasses import replace
 from typing import Final
 from zlib import crc32
 
+from coord.common.pointers import is_pointer, parse
+from coord.common.records import NamedTuple
 from coord.core.base.access import ISOLATION_LEVEL
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, too_large, validate_name
 from coord.core.base.context import Context
@@ -36,8 +38,6 @@ from coord.core.topics.records import (
 )
 from coord.core.topics.retention import enforce, rows_for
 from coord.core.topics.state import TopicTables
-from coord.pointers import is_pointer, parse
-from coord.records import NamedTuple
 
 REQUEST_ID: Final = "request-id"
 """The header that directs a reply. In a mailbox, only the cluster may set it to a number."""

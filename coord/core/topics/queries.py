@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import Name, end_of
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected
@@ -11,7 +12,6 @@ from coord.core.topics import errors
 from coord.core.topics.delivery import MAX_RESPONSE_BYTES, transfer_size
 from coord.core.topics.records import Message, Subscription, Topic
 from coord.core.topics.state import TopicTables
-from coord.records import NamedTuple
 
 
 class SubscriptionInfo(NamedTuple):

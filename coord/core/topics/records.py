@@ -6,14 +6,14 @@ from dataclasses import field
 from enum import Enum
 from typing import Final
 
+from coord.common.pointers import parse
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.sizes import labels_size
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row
 from coord.core.base.values import Value, size_of
-from coord.pointers import parse
-from coord.records import NamedTuple, dataclass
 
 TOPICS_LEVEL: Final = 8
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Thing, Verb
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -50,7 +51,6 @@ from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import errors
 from coord.core.waits.queries import obstacle, why_closed
 from coord.core.waits.state import WaitTables
-from coord.records import NamedTuple, dataclass
 
 MAX_ROLES: Final = 16
 _MAX_NAME_BYTES: Final = 128  # leaves space for the rest of the signal's name

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -62,7 +63,6 @@ from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import approvals, errors, legacy
 from coord.core.waits.invariants import check
 from coord.core.waits.state import WaitTables
-from coord.records import NamedTuple, dataclass
 
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)

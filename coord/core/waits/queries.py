@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
 from coord.core.journal.approvals import Request, request_at
@@ -13,7 +14,6 @@ from coord.core.journal.state import EntryId
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import SUSPENDED
-from coord.records import NamedTuple
 
 _EXAMINED: Final = 500  # requests, for one page
 _PAGE_ITEMS: Final = 150  # of the largest size, these fit into one response

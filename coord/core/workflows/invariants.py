@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coord.common.records import NamedTuple
 from coord.core.base.invariants import invariant
 from coord.core.base.lines import Lines
 from coord.core.state import State
@@ -37,7 +38,6 @@ from coord.core.workflows.state.tables import (
     rows_of,
     unended_needs,
 )
-from coord.records import NamedTuple
 
 
 def check(state: State) -> None:

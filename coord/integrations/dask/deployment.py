@@ -19,7 +19,7 @@ from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, WorkerConfig
 from coord.client import NotFoundError, WorkerInfo
 from coord.client.sync import Client
 from coord.client.transport.access import reach
-from coord.durations import Duration, to_ms
+from coord.common.durations import Duration, to_ms
 from coord.integrations.dask.bundle import DeployError, pack
 from coord.integrations.dask.plugin import WORKER_LABEL, AgentPlugin, status_of
 from coord.integrations.dask.scaling import Demand, SlotAdaptive

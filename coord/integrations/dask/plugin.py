@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from distributed import Worker, WorkerPlugin
 
 from agentnode.base.exit_status import REASON_FILE_VARIABLE, how_it_ended
-from coord.durations import backoff
+from coord.common.durations import backoff
 from coord.integrations.dask.bundle import Bundle
 from coord.security.credentials import (
     FILE_VARIABLE,

@@ -7,7 +7,7 @@ from typing import Any
 from langchain_core.callbacks import BaseCallbackHandler
 
 from agentnode import AsyncTaskContext
-from coord import clock
+from coord.common import clock
 from coord.integrations.usage import Budgets, charge_usage
 
 

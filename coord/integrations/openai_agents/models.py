@@ -10,7 +10,7 @@ from agents.usage import deserialize_usage, serialize_usage
 from openai.types.responses import Response
 
 from agentnode import Overloaded
-from coord import clock
+from coord.common import clock
 from coord.integrations.openai_agents.inputs import model_input
 from coord.integrations.openai_agents.run import Run, current_run, note_request_in_tool
 from coord.integrations.usage import OVERLOAD_CODES, headers_of

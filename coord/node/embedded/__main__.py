@@ -9,9 +9,9 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
+from coord.common.terminal.imports import without_collections
 from coord.embedded.finder import quick_imports
 from coord.node.embedded.unused import hidden, postponed
-from coord.terminal.imports import without_collections
 
 _ASSIGNMENT_TIMEOUT_S: Final = 10.0
 _MAX_PATH_BYTES: Final = 8_192

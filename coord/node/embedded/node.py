@@ -12,27 +12,27 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from coord.codec.sessions import SessionKind
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.sessions.commands import CloseSession
 from coord.core.sessions.state import Session
 from coord.embedded.directory import DATA, api_socket
 from coord.embedded.owners import live_owners, owner_in
 from coord.embedded.sockets import SCHEME
+from coord.node.codec.sessions import SessionKind
 from coord.node.connections import max_client_connections
 from coord.node.diagnosis import MachineInspector
+from coord.node.rpc.server import RpcServer, ServerSettings
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.errors import CallError
+from coord.node.runtime.gc import ScheduledGc
+from coord.node.runtime.state_quota import DiskSpace
 from coord.node.wiping import attach_wiper
 from coord.pb.session_pb2 import CloseSessionRequest
 from coord.replication.election import ElectionTimes
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.port import Member, ReplicationError, StateMachine, WriteBlock
 from coord.replication.settings import MEBIBYTE, ReplicaSettings, ReplicationConfig
-from coord.rpc.server import RpcServer, ServerSettings
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.errors import CallError
-from coord.runtime.gc import ScheduledGc
-from coord.runtime.state_quota import DiskSpace
-from coord.wal.filesystem import OsFileSystem
+from coord.storage.wal.filesystem import OsFileSystem
 
 _CLUSTER_ID: Final = "coord"
 _NODE_ID: Final = "embedded"

@@ -12,13 +12,13 @@ from typing import Final, NoReturn
 
 import structlog
 
-from coord.codec.errors import UnknownCommandError
 from coord.embedded.directory import GONE, LOCK, LOG
 from coord.embedded.launch import READY
+from coord.node.codec.errors import UnknownCommandError
 from coord.node.connections import allow_many_files
 from coord.node.embedded.node import EmbeddedNode
+from coord.node.runtime.logs import set_up_logs
 from coord.replication.port import WriteBlock, WriteBlockedError
-from coord.runtime.logs import set_up_logs
 
 MAX_LOG_BYTES: Final = 1024 * 1024
 _CHECK_S: Final = 0.1

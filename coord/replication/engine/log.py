@@ -33,7 +33,7 @@ from coord.replication.storage.writes import (
     WriteOp,
     WriteSink,
 )
-from coord.wal import JoinState
+from coord.storage.wal import JoinState
 
 MAX_BATCH_ENTRIES = 16 * 1024  # fewer than a message may carry (`frames`)
 ENTRY_OVERHEAD_BYTES = 16  # so that many small entries count as well

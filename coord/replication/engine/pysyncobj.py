@@ -24,7 +24,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.engine.log import EngineLog
 from coord.replication.entry_kinds import MEMBERS, NO_OP, REGULAR
 from coord.replication.errors import ApplyFailedError, EngineVersionError

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import structlog
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.engine.evicted import RecoveryBudget
 from coord.replication.raft.replica_ports import Boot
 from coord.replication.recovery import recover_log
 from coord.replication.storage.operations import LogWriter
-from coord.wal import (
+from coord.storage.wal import (
     DEFAULT_SEGMENT_BYTES,
     MAX_OWN_RUNS,
     CleanStop,
@@ -27,7 +27,7 @@ from coord.wal import (
     VoteFile,
     WriteAheadLog,
 )
-from coord.wal.recovery import Keep
+from coord.storage.wal.recovery import Keep
 
 logger = structlog.get_logger(__name__)
 

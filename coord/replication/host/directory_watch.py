@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from coord.wal import DataDirectoryLostError
+from coord.storage.wal import DataDirectoryLostError
 
 INTERVAL_S = 1.0
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from coord.replication.port import KeepsValues
-from coord.values.upkeep import Upkeep
+from coord.storage.values.upkeep import Upkeep
 
 
 class LocalCollector:

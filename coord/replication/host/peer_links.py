@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from coord.ratelimit import LogLimiter
+from coord.common.ratelimit import LogLimiter
 from coord.replication.errors import CopiedDirectoryError, LevelTooHighError
 from coord.replication.host.boot import OpenStorage
 from coord.replication.host.driver import ReplicaDriver
@@ -21,7 +21,7 @@ from coord.replication.peers.transport import PeerTransport
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica_ports import OwnRun
 from coord.replication.settings import ReplicationConfig
-from coord.wal import PeerRun
+from coord.storage.wal import PeerRun
 
 
 class PeerLinks:

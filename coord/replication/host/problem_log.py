@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from coord.ratelimit import LogLimiter
+from coord.common.ratelimit import LogLimiter
 from coord.replication.raft.replica import Replica
 
 JOIN_PATIENCE_S = 1.0  # joining takes no longer if all members are up

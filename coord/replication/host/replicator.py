@@ -16,8 +16,8 @@ from random import Random
 
 import structlog
 
-from coord.histogram import Histogram
-from coord.ratelimit import LogLimiter
+from coord.common.histogram import Histogram
+from coord.common.ratelimit import LogLimiter
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.host.callers import Callers
 from coord.replication.host.directory_watch import watch_directory
@@ -38,9 +38,9 @@ from coord.replication.raft.snapshots.loading import load_in_thread
 from coord.replication.raft.snapshots.wiping import Wipe
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
-from coord.values.port import ValueStore
-from coord.values.sqlite import SqliteStore
-from coord.wal import FileSystem, OsFileSystem, SnapshotStore
+from coord.storage.values.port import ValueStore
+from coord.storage.values.sqlite import SqliteStore
+from coord.storage.wal import FileSystem, OsFileSystem, SnapshotStore
 
 log = structlog.get_logger(__name__)
 

@@ -16,7 +16,7 @@ from typing import Any, NoReturn, TypeVar
 
 import msgpack
 
-from coord.checksum import crc32
+from coord.common.checksum import crc32
 
 _HEADER = struct.Struct(">II")
 FRAME_HEADER_BYTES = _HEADER.size

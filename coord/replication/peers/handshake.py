@@ -10,7 +10,7 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.epoch import NEVER_RESTORED, Lineage, mismatch
 from coord.replication.peers.frames import FrameError, pack, unpack
 from coord.replication.raft.levels import MAX_LEVEL

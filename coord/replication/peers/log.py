@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from coord.ratelimit import LogLimiter
+from coord.common.ratelimit import LogLimiter
 from coord.replication.messages import InvalidMessageError
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError
 from coord.replication.peers.tls import why_tls_failed

@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError
 from coord.replication.raft.plausibility import latest_run
 from coord.replication.raft.replica_ports import OwnRun
-from coord.wal import PeerRun
+from coord.storage.wal import PeerRun
 
 MAX_REMEMBERED = 64
 

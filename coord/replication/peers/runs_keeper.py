@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from coord.wal import PeerRun, StorageError
+from coord.storage.wal import PeerRun, StorageError
 
 PAUSE_S: Final = 0.2  # between writes, however often peers come and go
 RETRY_S: Final = 5.0

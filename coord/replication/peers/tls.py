@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.handshake import Refusal, RefusedError
 

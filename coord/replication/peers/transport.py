@@ -27,8 +27,8 @@ from typing import Any
 
 import structlog
 
-from coord.durations import backoff
-from coord.records import dataclass
+from coord.common.durations import backoff
+from coord.common.records import dataclass
 from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError, Welcome, check_hello

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
-from coord.records import NamedTuple, dataclass
+from coord.common.records import NamedTuple, dataclass
 from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.port import DiskFault, Role

@@ -10,7 +10,7 @@ from coord.replication.raft.replica_context import ReplicaContext
 
 
 class HistoryLink:
-    """The `coord.history.copier.Link` of a replica. `handlers` has its message type."""
+    """The `coord.node.history.copier.Link` of a replica. `handlers` has its message type."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.port import NotLeaderError, ReplicationError, Role
 from coord.replication.raft.health import Condition
 from coord.replication.raft.replica_context import ReplicaContext

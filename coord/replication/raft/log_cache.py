@@ -15,7 +15,7 @@ from coord.replication.engine.evicted import can_evict, is_evicted, placeholder
 from coord.replication.engine.log import EngineLog
 from coord.replication.raft.replica_ports import ReadLog
 from coord.replication.raft.snapshots.transfer import SnapshotWorker
-from coord.wal import StorageDamagedError
+from coord.storage.wal import StorageDamagedError
 
 _READS_IN_MEMORY: Final = 4
 

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import field
 from typing import Any, Protocol
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.errors import DivergenceError
 from coord.replication.storage.writes import Entry
 

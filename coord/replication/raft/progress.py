@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection
 from dataclasses import field
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate
 from coord.replication.port import Role

@@ -46,7 +46,7 @@ from coord.replication.raft.state_check import StateCheck
 from coord.replication.raft.values import ValueExchange
 from coord.replication.raft.voting import Voting
 from coord.replication.settings import ReplicaSettings
-from coord.wal import Standing
+from coord.storage.wal import Standing
 
 
 class Replica:

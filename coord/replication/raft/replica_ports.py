@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Protocol
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.epoch import NEVER_RESTORED, Lineage
 from coord.replication.messages import Message
 from coord.replication.storage.writes import Entry, WriteOp
-from coord.wal import JoinState, PeerRun, SnapshotMeta
+from coord.storage.wal import JoinState, PeerRun, SnapshotMeta
 
 VOTES_ALREADY = JoinState()
 ReadLog = Callable[[int, int], list[Entry]]

@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.background import IDLE, UNHURRIED
 from coord.replication.errors import DivergenceError
 from coord.replication.membership import Electorate

@@ -9,8 +9,8 @@ from typing import Final
 
 from coord.replication.messages import Message
 from coord.replication.raft.replica_context import ReplicaContext
-from coord.values.front import Values
-from coord.values.search import Searches
+from coord.storage.values.front import Values
+from coord.storage.values.search import Searches
 
 _MAX_OPEN_REQUESTS: Final = 16  # of one peer; further ones are dropped
 

@@ -18,7 +18,7 @@ from coord.replication.storage.writes import (
     TruncateFrom,
     WriteOp,
 )
-from coord.wal import DiskFullError, Vote, VoteFile, WriteAheadLog
+from coord.storage.wal import DiskFullError, Vote, VoteFile, WriteAheadLog
 
 MAX_GROUP_BYTES = 4 * 1024 * 1024
 Numbered = tuple[int, WriteOp]

@@ -19,11 +19,11 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import Any, Generic, TypeVar
 
-from coord.histogram import Histogram
+from coord.common.histogram import Histogram
 from coord.replication.storage.operations import LogWriter, Numbered
 from coord.replication.storage.writes import WriteOp
-from coord.values.disk_thread import DiskThread
-from coord.wal import DiskFullError
+from coord.storage.values.disk_thread import DiskThread
+from coord.storage.wal import DiskFullError
 
 DISK_RETRY_S = 0.25
 StoreT = TypeVar("StoreT")

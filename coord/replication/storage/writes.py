@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from coord.records import dataclass
-from coord.wal import JoinState
+from coord.common.records import dataclass
+from coord.storage.wal import JoinState
 
 Entry = tuple[bytes, int, int]  # command, index, term
 

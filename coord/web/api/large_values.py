@@ -1,5 +1,5 @@
-"""Values above 1 MiB. The cluster keeps them as blobs and passes pointers (`coord.pointers`), but
-callers of the HTTP API send and receive the values themselves."""
+"""Values above 1 MiB. The cluster keeps them as blobs and passes pointers
+(`coord.common.pointers`), but callers of the HTTP API send and receive the values themselves."""
 
 from __future__ import annotations
 
@@ -12,8 +12,15 @@ from coord.client.blobs.large_values import resolved
 from coord.client.blobs.transfer import Owner
 from coord.client.mailboxes.types import TOPIC_PREFIX
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
+from coord.common.pointers import (
+    MARK,
+    MAX_INLINE_BYTES,
+    MAX_VALUE_BYTES,
+    Pointer,
+    is_pointer,
+    pieces,
+)
 from coord.pb import journal_pb2, mailbox_pb2, task_pb2, topic_pb2, workflow_pb2
-from coord.pointers import MARK, MAX_INLINE_BYTES, MAX_VALUE_BYTES, Pointer, is_pointer, pieces
 from coord.web.context import Web
 from coord.web.errors import busy
 

@@ -17,11 +17,11 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from coord import clock
 from coord.client import Client, WorkflowState
 from coord.client.output_types import OutputChunk, OutputEvent, OutputGap, OutputReset
 from coord.client.runs.bursts import stream_latest
 from coord.client.transport.errors import NotFoundError
+from coord.common import clock
 from coord.pb import task_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.web.api.calls import converted

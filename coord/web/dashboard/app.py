@@ -13,7 +13,7 @@ from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import BaseRoute, Route
 
 from coord.client import CoordError, PermissionDeniedError, UnauthenticatedError
-from coord.escapes import escape_text
+from coord.common.escapes import escape_text
 from coord.web.context import Web
 from coord.web.dashboard import login
 from coord.web.dashboard.cookies import Cookies

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from markupsafe import Markup, escape
 
-from coord.escapes import escape_line, escape_text, json_text
+from coord.common.escapes import escape_line, escape_text, json_text
 
 MAX_SHOWN_BYTES: Final = 32 * 1024
 _MAX_HEX_BYTES: Final = 512

@@ -10,7 +10,6 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
-from coord import clock
 from coord.client import (
     CallerIdentity,
     Client,
@@ -18,6 +17,7 @@ from coord.client import (
     PermissionDeniedError,
     UnauthenticatedError,
 )
+from coord.common import clock
 from coord.web.dashboard.cookies import MAX_TOKEN_CHARS, Cookies
 from coord.web.dashboard.rendering import HEADERS, render
 from coord.web.dashboard.visit import HOME, BadInput, Visit

@@ -14,8 +14,8 @@ from markupsafe import Markup
 from starlette.responses import HTMLResponse, Response
 
 from coord.client import NotFoundError
-from coord.escapes import escape_text
-from coord.pointers import TOO_LARGE_TO_SHOW
+from coord.common.escapes import escape_text
+from coord.common.pointers import TOO_LARGE_TO_SHOW
 from coord.web.dashboard import formats
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.visit import Visit

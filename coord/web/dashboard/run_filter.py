@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.client import TaskFilter, TaskState, WorkflowFilter, WorkflowState
 from coord.client.workflow_types import FactValue
-from coord.durations import parse_ms
+from coord.common.durations import parse_ms
 from coord.web.dashboard import formats
 from coord.web.dashboard.visit import BadInput, Visit
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 
-from coord.durations import parse_ms, period_text
+from coord.common.durations import parse_ms, period_text
 from coord.web.dashboard.visit import BadInput, Visit
 
 

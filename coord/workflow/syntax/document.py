@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Any, Final, NamedTuple
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.workflow.problems import MAX_PROBLEMS, DefinitionError, Path, Problem, shown
 
 MAX_DEPTH: Final = 64

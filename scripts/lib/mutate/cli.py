@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from coord.terminal.interrupts import take_interrupts
+from coord.common.terminal.interrupts import take_interrupts
 from scripts.lib.mutate.mutant import Mutant, MutantError
 from scripts.lib.mutate.mutants import MUTANTS
 from scripts.lib.mutate.trial import Result, try_mutants

@@ -2,6 +2,7 @@
 
 import asyncio
 
+# This also runs against earlier releases, so it uses their import paths.
 from coord.codec.snapshot import with_row
 from coord.core.cluster.hold import RESTORED
 from tests.combination.parts import Event

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coord.embedded.store import close_stores
+from coord.client.embedded_store import close_stores
 from tests.support.stores import ROOT, Site
 
 

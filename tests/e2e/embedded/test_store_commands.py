@@ -10,8 +10,13 @@ import httpx
 import pytest
 
 from coord.client import Client, sync
+from coord.client.embedded_store import (
+    close_stores,
+    is_cluster_configured,
+    store_for_command,
+    use_store,
+)
 from coord.embedded.directory import Directory
-from coord.embedded.store import close_stores, is_cluster_configured, store_for_command, use_store
 from coord.localcluster import free_base_port
 from coord.security.credentials import Origin
 from tests.support.coord_command import coord_here

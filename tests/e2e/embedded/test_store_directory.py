@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client, CoordError, TaskState
+from coord.client.embedded_store import StoreError, close_stores, use_store
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.embedded.store import StoreError, close_stores, use_store
 from coord.node.embedded.process import MAX_LOG_BYTES
 from tests.support.stores import Site, until_ended
 from tests.support.waiting import eventually
@@ -121,7 +121,7 @@ def test_unusable_directories_are_explained(site: Site, monkeypatch: pytest.Monk
 
 FULL_DISK = """
 import errno
-from coord.wal.filesystem import _OsAppendFile
+from coord.storage.wal.filesystem import _OsAppendFile
 
 def write(*_):
     raise OSError(errno.ENOSPC, "No space left on device")

@@ -11,8 +11,8 @@ import psutil
 import pytest
 
 from coord.client import Client, TaskSpec, TaskState
+from coord.client.embedded_store import StoreError, close_stores, use_store
 from coord.embedded.spawning import hosts_agent
-from coord.embedded.store import StoreError, close_stores, use_store
 from tests.support.stores import Site, line_of, until_ended
 from tests.support.waiting import eventually
 
@@ -116,7 +116,7 @@ async def test_a_thousand_tasks_and_large_values_survive_snapshots(site: Site) -
 async def test_an_idle_process_leaves_the_store(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("coord.embedded.store.LINGER_S", 0)
+    monkeypatch.setattr("coord.client.embedded_store.LINGER_S", 0)
     monkeypatch.setattr("coord.embedded.sockets._OPEN_FILES", Path("none"))  # as on macOS
     async with use_store() as store, Client(store.endpoint) as client:
         await client.kv.put("key", b"")

@@ -9,9 +9,9 @@ import pytest
 from agentnode import ClusterUnreachableError, Registry, RegistryRunner, Worker, WorkerConfig
 from agentnode.worker.startup import open_session
 from coord.client import Client, HeartbeatItem, TaskSpec, TaskState, UnavailableError
+from coord.node.runtime import errors
 from coord.pb.cluster_pb2 import NodeStatusRequest
 from coord.pb.session_pb2 import WorkerLoad
-from coord.runtime import errors
 from tests.support.rpc import local_node, refused, work_streams
 from tests.support.virtual_time import MemoryPort, now_s, on_virtual_time
 
@@ -165,7 +165,7 @@ async def test_a_status_request_waits_for_a_newer_leader_until_the_node_stops():
 
 
 async def test_more_waits_than_one_stream_holds_do_not_block_other_calls(monkeypatch):
-    monkeypatch.setattr("coord.rpc.streams.calls._MAX_OPEN_CALLS", 4)
+    monkeypatch.setattr("coord.node.rpc.streams.calls._MAX_OPEN_CALLS", 4)
     monkeypatch.setattr("coord.client.transport.stream.MAX_OPEN_CALLS", 4)
     async with local_node() as node, Client(node.address) as client:
         ids = [one.task_id for one in await client.tasks.submit_many([TaskSpec("q")] * 10)]

@@ -22,7 +22,7 @@ from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.runners.command import ExecRunner
 from agentnode.runners.in_process import RegistryRunner
 from coord.client.transport.errors import DefiniteError, NoLeaderError
-from coord.node import grpc_io
+from coord.common import grpc_io
 
 MODULE = "from agentnode import Registry\nregistry = Registry()\nregistry.task('a')(lambda p: p)\n"
 

@@ -20,7 +20,7 @@ from agentnode.handler.context import TaskContext
 from agentnode.handler.registry import Registry
 from agentnode.runners.loop import VARIABLE, guarded, new_loop
 from coord.client import TaskState
-from coord.pointers import MAX_INLINE_BYTES
+from coord.common.pointers import MAX_INLINE_BYTES
 from tests.support.agentnode import FakeClient, FakeTasks, running_worker
 from tests.support.waiting import eventually
 

@@ -7,8 +7,8 @@ from functools import partial
 
 from agentnode.base.held import HeldTask
 from agentnode.runners.lease_feed import LeaseFeed
-from coord import clock
 from coord.client.tasks.claims import claimed_task
+from coord.common import clock
 from coord.pb.task_pb2 import ClaimedTask
 
 

@@ -28,7 +28,7 @@ class Process:
 @pytest.fixture
 def now_s(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     now_s = [0.0]
-    monkeypatch.setattr("coord.clock.now_s", lambda: now_s[0])
+    monkeypatch.setattr("coord.common.clock.now_s", lambda: now_s[0])
     return now_s
 
 

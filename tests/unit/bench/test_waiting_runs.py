@@ -6,8 +6,8 @@ from bench.harness.bench import Bench, Timing
 from bench.scenarios.concurrency import waiting_runs
 from bench.systems.coord import CoordSystem
 from coord.core.invariants import check_state
-from coord.recovery.recover import count_missing_values
-from coord.recovery.stopped import open_stopped
+from coord.node.recovery.recover import count_missing_values
+from coord.node.recovery.stopped import open_stopped
 
 
 @pytest.mark.long

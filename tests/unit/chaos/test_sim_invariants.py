@@ -9,9 +9,9 @@ import pytest
 
 from chaos.sim.invariants import Invariants, Violation
 from chaos.sim.nodes.base import Entry, SimNode
-from coord.codec.envelope import encode_envelope, to_batch
 from coord.core.batch import Applied
 from coord.core.machine import Machine
+from coord.node.codec.envelope import encode_envelope, to_batch
 
 
 @dataclass

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from coord.backup.encryption import read_key
-from coord.backup.manifest import BackupInfo
+from coord.storage.backup.encryption import read_key
+from coord.storage.backup.manifest import BackupInfo
 from tests.support.backups import MANIFEST, backup_bytes, backup_of_tasks
 from tests.support.cli import Cli
 

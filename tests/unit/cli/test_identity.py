@@ -11,7 +11,6 @@ from typing import Any, NoReturn
 
 import pytest
 
-from coord.audit_chain import chain_hash
 from coord.client import (
     AuditPage,
     AuditRecord,
@@ -24,6 +23,7 @@ from coord.client import (
     TokenInfo,
     User,
 )
+from coord.common.audit_chain import chain_hash
 from coord.security.credentials import load_credentials
 from tests.support.cli import Cli
 

@@ -109,7 +109,7 @@ def test_dev(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
             raise ConfigError(["base_port: found 65535"])
         return 0
 
-    monkeypatch.setattr("coord.node.dev.run", run)
+    monkeypatch.setattr("coord.localcluster.dev.run", run)
     assert cli("dev").code == 0
     assert cli("dev", "--nodes", "1", "--base-port", "65535").code == 2
     assert cli("dev", "--nodes", "10").code == 2

@@ -21,7 +21,7 @@ from coord.cli.output import (
     printable,
 )
 from coord.cli.values import read_value
-from coord.terminal.text import os_reason
+from coord.common.terminal.text import os_reason
 
 
 def test_utf8_is_text_and_the_rest_base64() -> None:

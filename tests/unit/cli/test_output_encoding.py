@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from coord.cli.output import Format, Output
-from coord.terminal.systems import write_utf8
+from coord.common.terminal.systems import write_utf8
 
 
 def test_json_keeps_its_value_in_a_legacy_encoding(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,8 +16,8 @@ from coord.client import TaskSpec
 from coord.client.tasks.convert import spec_message
 from coord.client.transport import errors
 from coord.client.types import SubmittedTask
-from coord.codec.kinds import CommandKind
-from coord.codec.shape import check_bytes
+from coord.node.codec.kinds import CommandKind
+from coord.node.codec.shape import check_bytes
 from coord.pb.task_pb2 import SubmitRequest
 from tests.support.cli import Cli
 from tests.support.saved_files import SAVED

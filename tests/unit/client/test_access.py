@@ -7,10 +7,10 @@ from pathlib import Path
 import grpc
 import pytest
 
-from coord.channels import Pem
 from coord.client import Client, Credentials, UnauthenticatedError, UnavailableError
 from coord.client.transport import access as access_module
 from coord.client.transport.roots import Speaks, greet, roots_of
+from coord.security.channels import Pem
 from coord.security.credentials import save_credentials
 from coord.security.tokens import fingerprint_of
 from tests.support.certificates import (

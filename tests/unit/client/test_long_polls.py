@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from agentnode import Agent, Context, Node, minutes
-from coord import clock
 from coord.client import DeadlineError
 from coord.client.transport.channel import Connection
+from coord.common import clock
 from coord.testing import LocalCluster
 
 agent = Agent()

@@ -8,9 +8,9 @@ import socket
 
 import pytest
 
-from coord import clock
 from coord.client import Client, CoordError
 from coord.client.transport.patience import CALM_S, MOST, Patience
+from coord.common import clock
 
 
 def test_it_doubles_up_to_a_bound_and_halves_with_time(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -305,7 +305,7 @@ async def test_a_blocked_loop_knows_at_once_that_a_lock_is_lost(monkeypatch) -> 
         assert not grant.lost.is_set()
         assert not with_ttl.lost.is_set()
         with monkeypatch.context() as later:
-            later.setattr("coord.clock.now_s", lambda: now_s() + 2.05)
+            later.setattr("coord.common.clock.now_s", lambda: now_s() + 2.05)
             assert grant.lost.is_set()
             assert with_ttl.lost.is_set()
         assert await asyncio.wait_for(grant.lost.wait(), 1)

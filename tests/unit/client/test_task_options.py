@@ -15,14 +15,14 @@ from coord.client import SubmittedTask, TaskOptions, TaskSpec
 from coord.client.sync.tasks import Tasks as BlockingTasks
 from coord.client.tasks.convert import spec_from, spec_message
 from coord.client.tasks.tasks import Tasks
-from coord.codec.commands import decode_request
-from coord.codec.kinds import CommandKind
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.tasks import spec as core
 from coord.core.tasks.commands.submit import SubmitTasks
+from coord.node.codec.commands import decode_request
+from coord.node.codec.kinds import CommandKind
+from coord.node.rpc.services.tasks import messages as task_wire
 from coord.pb import scheduling_pb2
 from coord.pb import task_pb2 as pb
-from coord.rpc.services.tasks import messages as task_wire
 from tests.support.cli import Cli
 
 ALL: dict[str, Any] = {

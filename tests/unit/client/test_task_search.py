@@ -8,7 +8,7 @@ import pytest
 
 from coord.client import Client, NotFoundError, TaskSpec, TaskState
 from coord.core.tasks import queries
-from coord.rpc.services.tasks import search
+from coord.node.rpc.services.tasks import search
 from coord.testing import LocalCluster
 
 

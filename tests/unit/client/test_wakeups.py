@@ -12,7 +12,7 @@ from types import MethodType, SimpleNamespace
 import grpc.aio
 import pytest
 
-from coord import channels
+from coord.security import channels
 
 
 async def has_backlog() -> bool:

@@ -21,9 +21,9 @@ from coord.client import (
 )
 from coord.client.keys import watching
 from coord.client.sync import Client as SyncClient
-from coord.rpc.etcd.watch.service import WatchStreams
-from coord.runtime.errors import shutting_down
-from coord.runtime.key_watches import hub
+from coord.node.rpc.etcd.watch.service import WatchStreams
+from coord.node.runtime.errors import shutting_down
+from coord.node.runtime.key_watches import hub
 from coord.testing import LocalCluster
 
 

@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from coord.codec.row import PROTO_METHODS
 from coord.core.auth.authorize import authorize
 from coord.core.auth.intervals import EVERYTHING, Intervals
 from coord.core.auth.queries import (
@@ -55,6 +54,7 @@ from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.legacy import CALLER_FIRST_LEVEL
 from coord.core.tasks.spec import TaskSpec
+from coord.node.codec.row import PROTO_METHODS
 from tests.support.core_identity import hash_of
 
 MAX_CALL_US = 5.0

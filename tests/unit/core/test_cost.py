@@ -8,8 +8,6 @@ import pytest
 
 from bench.bounds.cases import CASES, Case
 from bench.bounds.world import World
-from coord.codec.commands import decode
-from coord.codec.kinds import CommandKind
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
@@ -27,7 +25,9 @@ from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
 from coord.core.tasks.commands.reports import FailItem, FailTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from coord.runtime.proposer import ProposerLimits
+from coord.node.codec.commands import decode
+from coord.node.codec.kinds import CommandKind
+from coord.node.runtime.proposer import ProposerLimits
 from tests.support.core_machine import new_machine
 
 KEYS = 3 * LIMITS.max_txn_rows

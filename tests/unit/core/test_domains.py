@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 import pytest
 
 import coord.core
-from coord.codec.kinds import COMMAND_CLASS
 from coord.core.base.access import Access
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS, Limits
@@ -23,6 +22,7 @@ from coord.core.domains import DOMAINS
 from coord.core.locks.state import LOCK_TIMER
 from coord.core.registry import DomainError, Registry
 from coord.core.sessions.holdings import TASK
+from coord.node.codec.kinds import COMMAND_CLASS
 
 
 @dataclass(slots=True)

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from coord.codec.commands import decode
-from coord.codec.errors import UnknownCommandError
-from coord.codec.kinds import CommandKind
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import EventKind
 from coord.core.base.table import SnapshotFormatError
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import LevelRaised, RaiseLevel
 from coord.core.machine import Machine
+from coord.node.codec.commands import decode
+from coord.node.codec.errors import UnknownCommandError
+from coord.node.codec.kinds import CommandKind
+from coord.node.runtime.state_machine import StateDigest
 from coord.pb import cluster_pb2
-from coord.runtime.state_machine import StateDigest
 from tests.support.core_rows import read_rows
 
 

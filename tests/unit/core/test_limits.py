@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from coord.common.pointers import CHUNK_BYTES
 from coord.core.attachments.commands import WriteBlob
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
@@ -45,7 +46,6 @@ from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.queries import TaskPage, list_tasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
-from coord.pointers import CHUNK_BYTES
 from tests.support.core_machine import new_machine
 from tests.support.identity_limits import IDENTITY_STATES
 from tests.support.sized_requests import CLAIM, LOCK, REFUSALS, SMALL, SPEC, Ask, txn

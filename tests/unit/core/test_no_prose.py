@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from coord.codec.envelope import encode_envelope, to_batch
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Reply
 from coord.core.domains import REGISTRY, text_of
@@ -17,6 +16,7 @@ from coord.core.machine import Machine
 from coord.core.tasks.causes import error_text, stored_error_text
 from coord.core.tasks.commands.reports import ItemOutcomes
 from coord.core.tasks.queries import list_tasks
+from coord.node.codec.envelope import encode_envelope, to_batch
 from tests.compat.varied_load import Load, Made
 
 pytestmark = pytest.mark.slow

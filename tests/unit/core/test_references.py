@@ -9,8 +9,6 @@ from zlib import crc32
 
 import pytest
 
-from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
-from coord.codec.values import plain_of
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
@@ -37,6 +35,8 @@ from coord.core.tasks.commands.reports import (
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
+from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
+from coord.node.codec.values import plain_of
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 

@@ -11,8 +11,6 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 
-from coord.codec.commands import decode
-from coord.codec.kinds import CommandKind
 from coord.core.base.digests import is_legacy
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
@@ -49,6 +47,8 @@ from coord.core.topics.consuming import Fetch
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
+from coord.node.codec.commands import decode
+from coord.node.codec.kinds import CommandKind
 from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.

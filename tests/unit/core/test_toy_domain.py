@@ -7,10 +7,6 @@ from typing import Any
 
 import pytest
 
-from coord.codec.envelope import BatchCache, EnvelopeItem, encode_envelope, to_batch
-from coord.codec.errors import DecodeError, UnknownCommandError
-from coord.codec.lookup import StateLookup
-from coord.codec.replies import ReplyEncoder
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason, Rejected
@@ -22,8 +18,12 @@ from coord.core.domains import cost_us, state_size
 from coord.core.invariants import check_delta, check_state, mark
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession, SessionOpened
-from coord.runtime.cluster_clock import ClusterClock
-from coord.runtime.state_machine import ReplicatedStateMachine
+from coord.node.codec.envelope import BatchCache, EnvelopeItem, encode_envelope, to_batch
+from coord.node.codec.errors import DecodeError, UnknownCommandError
+from coord.node.codec.lookup import StateLookup
+from coord.node.codec.replies import ReplyEncoder
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.state_machine import ReplicatedStateMachine
 from tests.support.toy_domain import (
     COUNT_US,
     COUNTER_BYTES,

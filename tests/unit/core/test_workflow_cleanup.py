@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from coord.codec.workflows.commands import ROWS, WorkflowKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -26,6 +25,7 @@ from coord.core.workflows.definitions.model import NO_CLEANUP, Cleanup, Definiti
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.state.tables import flow_tables
+from coord.node.codec.workflows.commands import ROWS, WorkflowKind
 from coord.pb.workflow_pb2 import PutDefinitionRequest
 from coord.workflow.files import read_text
 from tests.support.core_machine import new_machine

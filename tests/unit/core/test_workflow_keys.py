@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from coord.codec.workflows.definitions import canonical, definition_in
 from coord.core.base.json_values import MISSING
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
@@ -35,6 +34,7 @@ from coord.core.workflows.operations.control import SignalWorkflow
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.state.tables import flow_tables
+from coord.node.codec.workflows.definitions import canonical, definition_in
 from coord.workflow.compiling import compiled
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from coord.backup.listing import list_backups
 from coord.client import Client
 from coord.node.config import load_config
+from coord.storage.backup.listing import list_backups
 from tests.support.backups import real_nodes, verified
 from tests.support.fake_s3 import fake_s3
 from tests.support.pages import Page, Shell

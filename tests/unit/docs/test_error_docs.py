@@ -8,11 +8,11 @@ import pytest
 
 from coord.client.transport.errors import REASONS, from_reason
 from coord.core.base.refusal import Reason
+from coord.node.rpc.status import code_of
+from coord.node.runtime import errors
+from coord.node.runtime.errors import CallError, ServiceReason
 from coord.pb import errors_pb2
 from coord.replication.port import MembershipRefusal
-from coord.rpc.status import code_of
-from coord.runtime import errors
-from coord.runtime.errors import CallError, ServiceReason
 from scripts.lib.gen_error_docs import PROTO, page, rows
 
 PROPERTIES: Any = errors_pb2.properties

@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from coord.backup import series
-from coord.backup.encryption import create_key
-from coord.backup.format import BackupWriter
-from coord.backup.listing import list_backups
 from coord.client import Client
 from coord.core.backups.state import backups_of
 from coord.node import backup_schedule
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import CannotStartError, Node
+from coord.node.rpc.services.backups import cluster_backup_status
 from coord.pb import cluster_pb2
 from coord.replication.port import NotLeaderError
-from coord.rpc.services.backups import cluster_backup_status
+from coord.storage.backup import series
+from coord.storage.backup.encryption import create_key
+from coord.storage.backup.format import BackupWriter
+from coord.storage.backup.listing import list_backups
 from tests.support.backups import verified
 from tests.support.rpc import LocalNode, local_node
 

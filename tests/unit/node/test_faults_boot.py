@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 from coord.replication.host.boot import open_storage
-from coord.wal import OsFileSystem
+from coord.storage.wal import OsFileSystem
 
 
 def boot_id(directory: Path, wall_ms: int) -> int:

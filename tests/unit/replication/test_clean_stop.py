@@ -11,7 +11,7 @@ import pytest
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.storage.writes import AppendEntry, StoreVote
-from coord.wal import CleanStop, DiskFullError, StorageDamagedError, WriteAheadLog
+from coord.storage.wal import CleanStop, DiskFullError, StorageDamagedError, WriteAheadLog
 from tests.support.replication import RealCluster
 from tests.support.wal import DIRECTORY, entries, open_wal, recovered, segments
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coord.wal import DataDirectory, DataDirectoryLostError, OsFileSystem
+from coord.storage.wal import DataDirectory, DataDirectoryLostError, OsFileSystem
 from tests.support.replication import RealCluster
 from tests.support.waiting import eventually
 

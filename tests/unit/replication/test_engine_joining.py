@@ -10,7 +10,7 @@ from coord.replication.membership import encode_members
 from coord.replication.port import Role
 from coord.replication.raft.replica_ports import Boot
 from coord.replication.storage.writes import StoreBoot, StoreJoinState, StoreVote
-from coord.wal import JoinState, Standing
+from coord.storage.wal import JoinState, Standing
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 

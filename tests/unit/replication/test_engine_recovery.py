@@ -6,7 +6,7 @@ import pytest
 
 from coord.replication.recovery import BASE_COMMAND, recover_log
 from coord.replication.storage.writes import Entry
-from coord.wal import StorageDamagedError
+from coord.storage.wal import StorageDamagedError
 
 
 def log(first: int, *terms: int) -> list[Entry]:

@@ -18,7 +18,7 @@ from coord.replication.raft.replica_ports import Boot
 from coord.replication.raft.snapshots.transfer import describe
 from coord.replication.recovery import BASE_COMMAND
 from coord.replication.storage.writes import StoreJoinState, WriteOp
-from coord.wal import JoinState, SnapshotMeta, SnapshotStore
+from coord.storage.wal import JoinState, SnapshotMeta, SnapshotStore
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 

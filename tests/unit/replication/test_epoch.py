@@ -19,7 +19,7 @@ from coord.replication.peers.frames import pack, unpack
 from coord.replication.peers.handshake import Hello, RefusedError, decode_hello, encode_hello
 from coord.replication.port import Member
 from coord.replication.raft.membership.join_rules import Facts, Wait, decide
-from coord.wal import JoinState, Standing
+from coord.storage.wal import JoinState, Standing
 
 EMPTY = JoinState(7, Standing.SILENT)
 OLD = JoinState(8, Standing.VOTES)

@@ -18,7 +18,7 @@ from coord.replication.raft.membership.join_rules import (
     decide,
     has_caught_up,
 )
-from coord.wal import JoinState, Standing
+from coord.storage.wal import JoinState, Standing
 from tests.support.replication import members_of
 
 ALL = (("n1", 1), ("n2", 2), ("n3", 3))

@@ -27,7 +27,7 @@ from coord.replication.raft.plausibility import (
     latest_run,
 )
 from coord.replication.storage.writes import StoreBoot, StoreVote
-from coord.wal import JoinState, Standing
+from coord.storage.wal import JoinState, Standing
 from tests.support.ballots import IDLE, Ballot
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of

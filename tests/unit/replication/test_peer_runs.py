@@ -33,7 +33,7 @@ from coord.replication.peers.runs_keeper import RunsKeeper
 from coord.replication.raft.plausibility import EARLIEST_WALL_MS, MAX_AHEAD
 from coord.replication.raft.replica_ports import OwnRun
 from coord.replication.settings import ReplicationConfig
-from coord.wal import (
+from coord.storage.wal import (
     MAX_OWN_RUNS,
     DataDirectory,
     DataDirectoryError,
@@ -42,7 +42,7 @@ from coord.wal import (
     PeerRun,
     PeerRunsFile,
 )
-from coord.wal.peer_runs import MAX_PEERS
+from coord.storage.wal.peer_runs import MAX_PEERS
 from tests.support.ports import free_ports
 from tests.support.replication import RealCluster
 from tests.support.transports import Node, RawPeer, connect, frame, linked, old_hello

@@ -14,8 +14,8 @@ import pytest
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.port import OutcomeUnknownError, ReplicationError, Role
 from coord.replication.raft.replica_ports import ReplicaPorts
-from coord.wal import OsFileSystem
-from coord.wal.filesystem import AppendFile
+from coord.storage.wal import OsFileSystem
+from coord.storage.wal.filesystem import AppendFile
 from tests.support.replication import RealCluster
 
 

@@ -12,14 +12,14 @@ import structlog
 
 from chaos.sim.disk import SimDisk
 from chaos.sim.nodes.machine import LogMachine
+from coord.common.ratelimit import LogLimiter
 from coord.core.base.table import ViewGivenUpError
-from coord.ratelimit import LogLimiter
 from coord.replication.background import AWAITED, UNHURRIED
 from coord.replication.host.problem_log import ProblemLog
 from coord.replication.host.status import alarms_of, status_of
 from coord.replication.port import SnapshotSource
 from coord.replication.settings import ReplicaSettings
-from coord.wal import SnapshotStore, SyncFailedError, snapshot_format
+from coord.storage.wal import SnapshotStore, SyncFailedError, snapshot_format
 from tests.support.replica_world import ReplicaWorld
 
 SETTINGS = ReplicaSettings(snapshot_entries=20, keep_entries=5, max_log_bytes=3_000)

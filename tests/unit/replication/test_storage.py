@@ -20,7 +20,7 @@ from coord.replication.storage.writes import (
     StoreVote,
     TruncateFrom,
 )
-from coord.wal import DiskFullError, JoinState, Vote, VoteFile, WriteAheadLog
+from coord.storage.wal import DiskFullError, JoinState, Vote, VoteFile, WriteAheadLog
 from tests.support.waiting import eventually
 
 

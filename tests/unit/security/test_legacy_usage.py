@@ -11,8 +11,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from coord.provision.cluster import ClusterFiles, create
-from coord.provision.layout import ClusterPlan, nodes_in
+from coord.node.provision.cluster import ClusterFiles, create
+from coord.node.provision.layout import ClusterPlan, nodes_in
 from coord.security.node_certificates import NodeCertificates
 from coord.security.node_files import has_legacy_usage
 from coord.security.signing import NodeAuthority, key_in

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.asymmetric import padding
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from coord.channels import add_port, aio_channel
 from coord.node.security import NodeSecurity
 from coord.security.chains import problem_of
+from coord.security.channels import add_port, aio_channel
 from coord.security.node_certificates import Mismatch, NodeCertificates
 from coord.security.node_files import CertificateError
 from tests.support.ordinary_ca import Issued, mount, new_ca, new_leaf

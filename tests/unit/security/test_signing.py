@@ -11,8 +11,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from coord.provision.cluster import ClusterFiles, create
-from coord.provision.layout import ClusterPlan, nodes_in
+from coord.node.provision.cluster import ClusterFiles, create
+from coord.node.provision.layout import ClusterPlan, nodes_in
 from coord.security.authority import private_pem
 from coord.security.identity import Holder, Identity
 from coord.security.node_files import load_node_files

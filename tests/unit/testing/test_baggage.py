@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, hours
 from coord.core.base.traces import merged_trace
-from coord.rpc.server import Driver
+from coord.node.rpc.server import Driver
 from coord.testing import LocalCluster
 
 ODD = {"id": "a b,c=d;é\n%20", "=": ""}
@@ -120,7 +120,7 @@ def test_spans_and_baggage_are_inherited_separately():
     ("level", "sets", "warnings"), [(8, "root", 1), (8, "leaf", 1), (8, "none", 0), (9, "root", 0)]
 )
 async def test_an_old_cluster_causes_one_warning(monkeypatch, level, sets, warnings):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=level))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
     app = App(**{sets: {"id": "7"}})
 
     @app.agent.task()

@@ -22,11 +22,11 @@ from coord.client import (
     ResourceExhaustedError,
 )
 from coord.client.blobs.transfer import WRITE_BLOB
+from coord.common.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 from coord.core.attachments.commands import WriteBlob
 from coord.core.batch import Batch
 from coord.core.machine import Machine
-from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
-from coord.rpc.services.context import Backend
+from coord.node.rpc.services.context import Backend
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 from tests.support.pages import Shell

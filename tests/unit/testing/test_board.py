@@ -29,7 +29,7 @@ from coord.client import (
 from coord.client.boards.requests import Write
 from coord.client.journal_types import JournalCall
 from coord.core.boards.state import board_store
-from coord.metrics.cluster import CLUSTER
+from coord.node.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.blobs import assert_no_blobs, checked_state
 

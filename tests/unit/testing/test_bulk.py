@@ -32,7 +32,7 @@ from coord.core.bulk import queries
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.tasks.queues import completions
-from coord.rpc.services.tasks import bulk as service
+from coord.node.rpc.services.tasks import bulk as service
 from coord.testing import LocalCluster
 from tests.support.pages import Page, Shell
 

@@ -22,4 +22,4 @@ def test_no_client_or_worker_reads_another_clock() -> None:
         for path in (ROOT / folder).rglob("*.py")
         if re.search(r"(?<!`)\btime\.(monotonic|time)\b", path.read_text("utf-8"))
     }
-    assert found == OWN_CLOCKS, "use coord.clock.now_s()"
+    assert found == OWN_CLOCKS, "use coord.common.clock.now_s()"

@@ -12,17 +12,17 @@ import pytest
 
 from agentnode import Agent, Context, days, hours
 from coord.client import Charges, Client, CoordError, InvalidArgumentError, PermissionDeniedError
-from coord.history.costs import CostFilter, find_calls
-from coord.history.pages import PageReader, Wanted
-from coord.history.store import Store
 from coord.integrations.usage import charge_usage, set_price
-from coord.runtime.driver import Driver
+from coord.node.history.costs import CostFilter, find_calls
+from coord.node.history.pages import PageReader, Wanted
+from coord.node.history.store import Store
+from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 from tests.support.spans import Recorder
-from tests.unit.history.test_history_copies import read
+from tests.unit.node.history.test_history_copies import read
 
 USAGE = {"input_tokens": 600, "output_tokens": 100, "cache_read_tokens": 50}
 ACME = {"tenant": "acme"}
@@ -260,7 +260,7 @@ async def test_a_deploy_neither_repeats_nor_reprices_a_call() -> None:
 
 @pytest.mark.parametrize(("level", "gaps"), [(8, ["upgrade"]), (7, ["upgrade", "disabled"])])
 async def test_the_time_before_an_upgrade_is_a_gap(monkeypatch, level, gaps) -> None:
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=level))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
     async with checked_cluster() as cluster:
         client, history = cluster.client, cluster.client.history
         cluster.work(agent)

@@ -15,8 +15,8 @@ from coord.client import (
     InvalidArgumentError,
     TaskState,
 )
+from coord.node.rpc.services.tasks.service import TaskService
 from coord.pb.task_pb2 import SubmitRequest
-from coord.rpc.services.tasks.service import TaskService
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 from tests.support.rpc import local_node

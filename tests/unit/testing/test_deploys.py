@@ -12,7 +12,7 @@ from pydantic import AfterValidator, create_model
 from agentnode import Agent, Context, Rate, Retry, wait_for
 from agentnode.runners.fingerprint import fingerprint_of
 from coord.client import FailedPreconditionError, TaskState, WorkflowState
-from coord.runtime.driver import Driver
+from coord.node.runtime.driver import Driver
 from tests.support.deployments import check_state, checked_cluster, release
 
 
@@ -196,7 +196,7 @@ async def test_a_malformed_payload_without_a_form_still_fails(cluster):
 
 
 async def test_below_level_8_a_node_is_released_with_a_growing_delay(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=7))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=7))
     async with checked_cluster() as cluster:
         bad = cluster.work(BAD.agent)
         flow = await GOOD.reply.start(HI)

@@ -20,7 +20,7 @@ from coord.core.boards.history import BoardsWithHistory
 from coord.core.boards.store import BoardStore
 from coord.core.erasure import kinds
 from coord.core.snapshot import StateView
-from coord.rpc.services.history import erasure as service
+from coord.node.rpc.services.history import erasure as service
 from coord.testing import LocalCluster
 from tests.support import people
 from tests.support.deployments import checked_cluster

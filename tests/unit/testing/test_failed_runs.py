@@ -17,7 +17,7 @@ from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.state import State
 from coord.core.tasks.extensions import Extensions
-from coord.metrics.cluster import CLUSTER
+from coord.node.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster
 from tests.support.core_rows import read_rows
 

@@ -8,7 +8,7 @@ import pytest
 
 from agentnode import Agent, Context, Retry
 from coord.client import Client, ResourceExhaustedError, TaskState
-from coord.runtime import state_quota
+from coord.node.runtime import state_quota
 from coord.testing import LocalCluster
 
 MIB = 1 << 20

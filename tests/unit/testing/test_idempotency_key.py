@@ -15,7 +15,7 @@ from agentnode.replay.history import History
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.slots import Address, Slot
 from coord.client import ClaimedTask, TaskFailedError
-from coord.rpc.server import ServerSettings
+from coord.node.rpc.server import ServerSettings
 from coord.testing import LocalCluster, crash_everywhere
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from agentnode import Agent, Context
 from coord.client import Budget, CoordError, InvalidArgumentError, NotFoundError, TaskState
-from coord.runtime.driver import Driver
+from coord.node.runtime.driver import Driver
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
 
@@ -96,7 +96,7 @@ async def test_only_a_budget_by_label_takes_overrides(cluster):
 
 
 async def test_level_8_refuses_overrides(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
     async with checked_cluster() as cluster:
         await cluster.client.limits.set("usd", budget=DAILY, by="tenant")
         with pytest.raises(CoordError, match="level 9"):

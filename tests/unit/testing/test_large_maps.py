@@ -8,7 +8,7 @@ import pytest
 
 from agentnode import Agent, Result, each
 from coord.client import WorkflowFailedError
-from coord.pointers import MAX_INLINE_BYTES
+from coord.common.pointers import MAX_INLINE_BYTES
 from coord.testing import LocalCluster
 
 HALVES = ["x" * (MAX_INLINE_BYTES // 2 + 1_000)] * 2

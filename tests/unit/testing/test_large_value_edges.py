@@ -20,10 +20,10 @@ from coord.client.blobs import large_values
 from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport import compression
+from coord.common.pointers import MAX_INLINE_BYTES, pick_of, pointer_to
 from coord.core.attachments import queries
 from coord.core.base.build import COMPILED
 from coord.pb import workflow_pb2
-from coord.pointers import MAX_INLINE_BYTES, pick_of, pointer_to
 from coord.testing import LocalCluster
 from coord.workflow.files import read_text
 from tests.support.blobs import assert_no_blobs, checked_state

@@ -28,7 +28,7 @@ from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.tasks.waiting import WAIT_TASK
 from coord.client.workflows.workflows import GET_WORKFLOW, NODE_RESULTS
-from coord.pointers import MAX_INLINE_BYTES, MAX_VALUE_BYTES, TOO_LARGE_TO_SHOW
+from coord.common.pointers import MAX_INLINE_BYTES, MAX_VALUE_BYTES, TOO_LARGE_TO_SHOW
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 

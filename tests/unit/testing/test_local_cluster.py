@@ -22,8 +22,8 @@ from agentnode import (
     gather,
     minutes,
 )
-from coord import clock
 from coord.client import Client, TaskFailedError, TaskState, UnauthenticatedError
+from coord.common import clock
 from coord.core.batch import Batch
 from coord.core.machine import Machine
 from coord.testing import LocalCluster, StuckTestError, crash_everywhere

@@ -12,16 +12,16 @@ from coord.client import Client, CoordError, Credentials, NotFoundError, Rule
 from coord.client.runs.reading import read_run
 from coord.client.runs.recordings import RecordingError, unfinished_tasks
 from coord.core.journal.queries import journal_of
-from coord.history.pages import PageReader, Wanted
-from coord.history.search import LAST, find_task, find_turn, list_runs
-from coord.history.store import Store
-from coord.history.terms import Filter
-from coord.rpc.server import Driver
+from coord.node.history.pages import PageReader, Wanted
+from coord.node.history.search import LAST, find_task, find_turn, list_runs
+from coord.node.history.store import Store
+from coord.node.history.terms import Filter
+from coord.node.rpc.server import Driver
 from coord.testing import LocalCluster
 from tests.support import exported_app
 from tests.support.offline import checked, replayed, verdicts
 from tests.support.pages import Shell
-from tests.unit.history.test_history_store import write as write_rows
+from tests.unit.node.history.test_history_store import write as write_rows
 
 ran = []
 
@@ -520,7 +520,7 @@ async def test_the_order_of_a_set_is_no_difference(cluster, kind, shown):
 
 
 async def test_check_and_replay_before_and_after_an_upgrade(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
     async with LocalCluster() as cluster:
         client, new = cluster.client, release(prompt)[0]
         old, task = await started(cluster, original, record_inputs=True)

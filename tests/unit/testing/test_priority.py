@@ -19,7 +19,7 @@ from coord.client import (
     TaskState,
     WorkflowFilter,
 )
-from coord.runtime.driver import Driver
+from coord.node.runtime.driver import Driver
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
 
@@ -173,7 +173,7 @@ async def test_changes_need_a_permission_and_are_audited():
 
 
 async def test_level_8_refuses_changes(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
     async with checked_cluster() as cluster:
         [task_id] = await submit(client := cluster.client, 1)
         with pytest.raises(CoordError, match="level 9"):

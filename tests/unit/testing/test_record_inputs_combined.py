@@ -10,7 +10,7 @@ import pytest
 from agentnode import Agent, Context
 from coord.client import Client, NotFoundError, PermissionDeniedError
 from coord.client.runs.input_reading import read_inputs
-from coord.rpc.server import Driver
+from coord.node.rpc.server import Driver
 from tests.support.blobs import checked_state
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
@@ -141,7 +141,7 @@ async def test_erasure_removes_the_inputs_of_waiting_and_finished_runs() -> None
 
 
 async def test_a_run_begins_to_record_after_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
     async with checked_cluster() as cluster:
         cluster.work(agent)
         handle = await talk.submit(2, 500, True)

@@ -8,7 +8,7 @@ import pytest
 
 from agentnode import Agent, Context, Retry, TaskContext, WaitTimeoutError
 from coord.client import TaskFailedError, TaskState
-from coord.runtime.level_keeper import LevelKeeper
+from coord.node.runtime.level_keeper import LevelKeeper
 from coord.testing import LocalCluster, crash_everywhere
 
 
@@ -220,7 +220,7 @@ def founding_at(level, init=LevelKeeper.__init__):
 
 
 async def test_below_level_8_the_waits_of_a_gather_end_one_after_the_other(monkeypatch):
-    monkeypatch.setattr("coord.runtime.level_keeper.LevelKeeper.__init__", founding_at(7))
+    monkeypatch.setattr("coord.node.runtime.level_keeper.LevelKeeper.__init__", founding_at(7))
     async with LocalCluster() as cluster:
 
         async def body(ctx):

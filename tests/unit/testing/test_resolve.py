@@ -19,7 +19,7 @@ from coord.client import (
 )
 from coord.client.journal_types import is_discarded
 from coord.core.base.build import COMPILED
-from coord.metrics.named import QUEUES
+from coord.node.metrics.named import QUEUES
 from coord.pb.task_pb2 import Restart
 from tests.support.dashboard import dashboard
 from tests.support.deployments import check_state, checked_cluster

@@ -20,7 +20,7 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
-from coord.metrics.named import QUEUES
+from coord.node.metrics.named import QUEUES
 from tests.support.dashboard import Dashboard
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.web import web_client

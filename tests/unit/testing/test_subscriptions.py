@@ -21,7 +21,7 @@ from coord.client import (
     session,
 )
 from coord.client.topics.consumer import Consumer
-from coord.rpc.services.context import Backend
+from coord.node.rpc.services.context import Backend
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 

@@ -12,9 +12,9 @@ from structlog.testing import capture_logs
 from agentnode import Agent, Rate, key
 from coord.client import Client, PermissionDeniedError, TaskSpec
 from coord.client.tasks.task_types import declare_types
+from coord.node.rpc.services.tasks.payloads import PayloadReader
+from coord.node.runtime.driver import Driver
 from coord.pb.task_type_pb2 import DeclareTaskTypesRequest
-from coord.rpc.services.tasks.payloads import PayloadReader
-from coord.runtime.driver import Driver
 from coord.workflow.files import read_text
 from tests.support.dashboard import dashboard
 from tests.support.deployments import check_state, checked_cluster
@@ -192,7 +192,7 @@ async def test_a_worker_declares_again_in_a_new_session(cluster):
 
 
 async def test_a_worker_warns_and_runs_until_the_level_is_raised(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
     async with checked_cluster() as cluster:
         with capture_logs() as logs:
             await deploy(cluster, 1)

@@ -23,9 +23,9 @@ from coord.client import (
     Rule,
 )
 from coord.client.topics.methods import READ_TOPIC
+from coord.common.pointers import MAX_INLINE_BYTES, pointer_to
 from coord.core.topics.state import topic_tables
-from coord.pointers import MAX_INLINE_BYTES, pointer_to
-from coord.runtime import state_quota
+from coord.node.runtime import state_quota
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 from tests.support.rpc import local_node

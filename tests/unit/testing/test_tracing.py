@@ -22,18 +22,18 @@ from agentnode import Agent, Context, PermanentError, TaskContext
 from agentnode.base.tracing import start_export
 from coord.client import InvalidArgumentError, Parent, TaskSpec, sync
 from coord.client.tasks.tasks import SUBMIT
-from coord.codec.kinds import ROWS
-from coord.codec.tasks.commands import TaskKind
-from coord.codec.tasks.traces import stored_trace
+from coord.common.tracing.active import active_tracer
+from coord.common.tracing.export import flush
 from coord.core.domains import REGISTRY
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
+from coord.node.codec.kinds import ROWS
+from coord.node.codec.tasks.commands import TaskKind
+from coord.node.codec.tasks.traces import stored_trace
 from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
 from coord.pb.workflow_pb2 import StartWorkflowRequest
 from coord.testing import LocalCluster
-from coord.tracing.active import active_tracer
-from coord.tracing.export import flush
 from tests.support.pages import Page, Shell
 from tests.support.spans import Recorder, without_provider
 

@@ -18,7 +18,7 @@ from coord.client import (
     TaskSpec,
 )
 from coord.core.scheduling.versions import IDLE_VERSIONS_KEPT
-from coord.runtime.driver import Driver
+from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster
 from tests.support.deployments import check_state, checked_cluster, release
 
@@ -250,7 +250,7 @@ async def test_a_version_covers_only_queues_that_its_declarer_may_use():
 
 
 async def test_versions_are_refused_below_level_8(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=7))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=7))
     with pytest.raises(WorkerRefusedError, match="rejected its version"):  # noqa: PT012
         async with LocalCluster() as cluster:
             for call in ONE.stamp.submit([]), ONE.flow.start(), cluster.client.deployments.set("1"):

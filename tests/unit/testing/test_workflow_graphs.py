@@ -10,8 +10,8 @@ import pytest
 from agentnode import Agent, Budget, Context, Node, PermanentError, Result, Results, micro, permille
 from coord.client import Budget as ClientBudget
 from coord.core.workflows.data.inputs import MAX_INPUT_RESULTS
-from coord.rpc.services.tasks.claims import MAX_READ_A_TURN
-from coord.runtime.slices import TurnBudget
+from coord.node.rpc.services.tasks.claims import MAX_READ_A_TURN
+from coord.node.runtime.slices import TurnBudget
 from coord.testing import LocalCluster
 
 

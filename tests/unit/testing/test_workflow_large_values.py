@@ -10,9 +10,9 @@ from pydantic import BaseModel
 
 from agentnode import Agent, Concurrency, Context, Node, key
 from coord.client import ResourceExhaustedError
+from coord.storage.values.errors import ValueUnavailableError
+from coord.storage.values.front import Values
 from coord.testing import LocalCluster
-from coord.values.errors import ValueUnavailableError
-from coord.values.front import Values
 
 SIZE = 32_000
 PAGES = 30

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from coord.client.task_spec import TaskOptions
-from coord.codec.workflows.definitions import definition_in
 from coord.core.base.limits import LIMITS
 from coord.core.workflows.definitions.validation import check_definition
+from coord.node.codec.workflows.definitions import definition_in
 from coord.workflow import checks, conditions, forms
 from coord.workflow.compiling import compiled
 

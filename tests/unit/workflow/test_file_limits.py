@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-from coord import textfiles
+from coord.common import textfiles
 from coord.workflow import files
 from coord.workflow.files import read_file, read_text
 from coord.workflow.problems import MAX_PROBLEMS, DefinitionError

@@ -12,7 +12,7 @@ from coord.client.keys import watch as _async
 from coord.client.keys.watch import WatchEvent
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.errors import ClientClosedError
-from coord.durations import to_seconds
+from coord.common.durations import to_seconds
 
 __all__ = ["Watch"]
 

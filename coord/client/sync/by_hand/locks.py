@@ -9,7 +9,7 @@ from datetime import timedelta
 from coord.client import locks as _async
 from coord.client.primitives.fences import Fence
 from coord.client.sync.loop import BlockingLoop
-from coord.durations import to_seconds
+from coord.common.durations import to_seconds
 
 __all__ = ["LockGrant", "LockSet", "LostSignal"]
 

@@ -13,9 +13,9 @@ from dataclasses import field
 from enum import IntEnum
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import UNBOUNDED
-from coord.records import dataclass
 
 BUCKETS: Final = 10
 

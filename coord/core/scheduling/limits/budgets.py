@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.table import Row
-from coord.records import dataclass
 
 _MOST: Final = 1 << 62  # rows hold 64 bits
 

@@ -10,6 +10,7 @@ breaker counts something, it is paused, or a ready task costs more than its whol
 
 from __future__ import annotations
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.limits import breakers, budgets, rates
@@ -17,7 +18,6 @@ from coord.core.scheduling.limits.breakers import Breaker, Result, numbers_of
 from coord.core.scheduling.limits.budgets import LimitBudget
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import UNBOUNDED
-from coord.records import NamedTuple, dataclass
 
 
 class Moment(NamedTuple):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.table import GivenRow, Row
-from coord.records import dataclass
 
 _BURST_MS: Final = 100  # the default burst is what comes together in this time
 _LATEST_MS: Final = 1 << 62  # rows hold 64 bits

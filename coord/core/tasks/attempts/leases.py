@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
 from coord.core.base.refusal import Rejected, stale_token
@@ -39,7 +40,6 @@ from coord.core.tasks.transitions import (
     requeue,
     wait_or_ready,
 )
-from coord.records import NamedTuple
 
 _RESTORED: Final = "the cluster was restored"  # stored, so it must not change
 _EXITED: Final = "its process has exited"  # likewise

@@ -5,10 +5,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.bounds import check_range, check_utf8_size
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.records import NamedTuple
 
 CALLS_LEVEL: Final = 9
 MAX_CALLS: Final = 100  # in one report

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
 from coord.core.tasks.attempts.model_calls import ReportedCall
-from coord.records import NamedTuple, dataclass
 
 CHARGES_LEVEL: Final = 8
 

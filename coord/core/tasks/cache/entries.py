@@ -9,6 +9,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
+from coord.common.pointers import is_pointer, parse
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.blobs.store import DELETED
@@ -32,7 +33,6 @@ from coord.core.tasks.flows import Commit
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
-from coord.pointers import is_pointer, parse
 
 MAX_RESULTS: Final = 100_000  # of one queue
 MAX_ITEMS: Final = 1_000  # that a node commits with a cached result

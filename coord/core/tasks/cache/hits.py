@@ -8,6 +8,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.pointers import parse
 from coord.core.base.context import Context
 from coord.core.base.values import Ref, Value, key_of
 from coord.core.blobs.attaching import RESULT
@@ -36,7 +37,6 @@ from coord.core.tasks.states import COMPLETED, READY, SCHEDULED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import leave, wait_or_ready
 from coord.core.tasks.versioning import late_version
-from coord.pointers import parse
 
 _ACTOR: Final = "result cache"  # in the history of a workflow
 

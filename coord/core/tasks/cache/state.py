@@ -7,6 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from coord.common.pointers import is_pointer, parse
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.sizes import labels_size
@@ -15,8 +17,6 @@ from coord.core.base.timers import Timers
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import Task
-from coord.pointers import is_pointer, parse
-from coord.records import NamedTuple
 
 CACHE_LEVEL: Final = 8
 RETENTION_TIMER: Final = 415  # ident: the key of the entry; among `ResultCache.timers`

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_queues, check_range, check_ttl, invalid, validate_name
 from coord.core.base.context import Context
@@ -26,7 +27,6 @@ from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import claim, is_overdue
 from coord.core.tasks.versioning import late_version, pin_late, pin_to_holder
-from coord.records import NamedTuple, dataclass
 
 CLAIM_US: Final = 9
 CLASS_US: Final = 2

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_range, validate_name
 from coord.core.base.context import Context
@@ -58,7 +59,6 @@ from coord.core.tasks.errors import beyond_limit, task_not_found
 from coord.core.tasks.lifecycle.inheriting import deepen_children
 from coord.core.tasks.records import LimitUse, Task, serial_of
 from coord.core.tasks.tables import TaskTables
-from coord.records import NamedTuple, dataclass
 
 _OF_ONE_WORKFLOW: Final = "workflow:"  # the start of the labels that key the budgets of workflows
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final, cast
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import ANONYMOUS, Access, Need, Principal, Thing, Verb
 from coord.core.base.bounds import too_large, validate_name
 from coord.core.base.context import Context
@@ -48,7 +49,6 @@ from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
 from coord.core.tasks.versioning import late_version, pin_late
-from coord.records import NamedTuple, dataclass
 
 _MAX_LOOKS: Final = 12_000  # at claims, in one match: about 10 ms
 _REQUEST_US: Final = 6  # for each claim of a match

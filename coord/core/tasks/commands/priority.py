@@ -7,6 +7,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import check_range, validate_name
 from coord.core.base.context import Context
@@ -21,7 +22,6 @@ from coord.core.tasks.records import Task
 from coord.core.tasks.states import READY
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
-from coord.records import dataclass
 
 PRIORITY_LEVEL: Final = 9
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_namespace, check_range, invalid, too_large, validate_name
 from coord.core.base.context import Context
@@ -35,7 +36,6 @@ from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
-from coord.records import NamedTuple, dataclass
 
 _REDRIVE_US: Final = 6
 

@@ -9,6 +9,8 @@ from enum import IntEnum
 from functools import partial
 from typing import Final
 
+from coord.common.pointers import POINTER_BYTES
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
     Check,
@@ -55,8 +57,6 @@ from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, requeue
 from coord.core.tasks.versioning import clear_rejections, reject
-from coord.pointers import POINTER_BYTES
-from coord.records import NamedTuple, dataclass
 
 _MAX_REASON: Final = 1_024
 _NODE_US: Final = 50  # that a commit adds, or one of its messages

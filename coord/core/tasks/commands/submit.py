@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
+from coord.common.pointers import POINTER_BYTES
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_utf8_size, invalid, too_large, validate_name
 from coord.core.base.context import Context
@@ -45,8 +47,6 @@ from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.tasks.states import CANCELLED, DEAD
 from coord.core.tasks.tables import TaskTables
-from coord.pointers import POINTER_BYTES
-from coord.records import NamedTuple, dataclass
 
 _TASK_US: Final = 12
 _VIEW_US: Final = 5  # for each task and each speed of its queue but the first

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import refuse_task_token
 from coord.core.base.bounds import check_items, invalid, too_large, validate_name
@@ -25,7 +26,6 @@ from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerK
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.tables import TaskTables
-from coord.records import NamedTuple, dataclass
 
 _DECLARER_BYTES: Final = 300
 _TYPE_US: Final = 100

@@ -7,6 +7,8 @@ from dataclasses import fields, replace
 from operator import attrgetter
 from typing import Any, Final
 
+from coord.common.pointers import is_pointer
+from coord.common.records import NamedTuple
 from coord.core.base.access import Thing, Verb
 from coord.core.base.bounds import invalid, validate_name
 from coord.core.base.context import Context
@@ -30,8 +32,6 @@ from coord.core.tasks.declared.records import (
 from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
-from coord.pointers import is_pointer
-from coord.records import NamedTuple
 
 _MERGE_US: Final = 80
 _OPTION_US: Final = 10

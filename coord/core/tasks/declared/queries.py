@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import Name, end_of
 from coord.core.base.paging import Step
 from coord.core.state import State
 from coord.core.tasks.declared.records import TaskType
-from coord.records import NamedTuple
 
 Cursor = tuple[str, str, str]
 """A queue, a type's name and a version."""

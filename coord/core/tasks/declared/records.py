@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import field, fields
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
-from coord.records import NamedTuple, dataclass
 
 TYPES_LEVEL: Final = 9
 NO_OPTIONS: Final = TaskSpec("", b"")

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.names import Name
@@ -46,7 +47,6 @@ from coord.core.tasks.records import task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.versioning import pinned_needs
-from coord.records import NamedTuple
 
 
 class Submitted(NamedTuple):

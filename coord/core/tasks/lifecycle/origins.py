@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.request import Labels
 from coord.core.tasks.family import Link
 from coord.core.tasks.records import FlowPlace
-from coord.records import NamedTuple
 
 LIFECYCLE_LEVEL: Final = 9
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.bounds import beyond_share, may_be_beyond
 from coord.core.base.context import Context
 from coord.core.base.digests import DERIVED_LEVEL, is_legacy
@@ -36,7 +37,6 @@ from coord.core.tasks.queues.records import NamespaceUse, Queue, RetentionPolicy
 from coord.core.tasks.retention import drop_early, expire_key_of_member
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
-from coord.records import NamedTuple
 
 _DROPPED_AT_ONCE: Final = 4
 _DROP_RESULTS_OLDEST: Final = RetentionPolicy.DROP_RESULTS_OLDEST

@@ -7,6 +7,7 @@ from dataclasses import field
 from enum import IntEnum
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
@@ -17,7 +18,6 @@ from coord.core.scheduling.policies import FIRST_COME, PLAIN, Order, Placement, 
 from coord.core.scheduling.tenants import BY_COUNT
 from coord.core.tasks.queues.completions import Completions
 from coord.core.tasks.queues.indexes import KeyedTasks, StartTimes
-from coord.records import dataclass
 
 MAX_RETRIES_PER_MINUTE: Final = 1_000_000
 

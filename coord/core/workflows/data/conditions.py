@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.values import Ref
 from coord.core.workflows.data.json_text import is_list, is_null
@@ -33,7 +34,6 @@ from coord.core.workflows.state.records import (
     Workflow,
 )
 from coord.core.workflows.state.tables import FlowTables, unended_needs
-from coord.records import NamedTuple
 
 Look = Callable[[str, str], FactValue | None]
 """A function that returns the fact of a node with this name; None if it has none."""

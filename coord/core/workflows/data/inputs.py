@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.values import Read, Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
@@ -39,7 +40,6 @@ from coord.core.workflows.definitions.graph import NO_NODE, is_partial
 from coord.core.workflows.definitions.model import Argument, ArgumentKind, FactValue, MapOver, Node
 from coord.core.workflows.state.records import FlowNode, Parts, Workflow, has_ended, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables, parts_size, results_size
-from coord.records import NamedTuple
 
 MAX_INPUT_BYTES: Final = 65_536
 """The results of several tasks that are handed out with a task. What is more, its worker reads."""

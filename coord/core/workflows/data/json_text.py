@@ -12,12 +12,12 @@ from json import JSONDecoder
 from json.decoder import WHITESPACE  # type: ignore[attr-defined]
 from typing import Any, Final
 
+from coord.common.pointers import MARK
 from coord.core.base.context import Context
 from coord.core.base.json_values import LARGE, MISSING, is_too_deep, parse_json, value_below
 from coord.core.base.values import Value
 from coord.core.workflows.data.reading import plain
 from coord.core.workflows.state.records import Part, Parts
-from coord.pointers import MARK
 
 _DECODER: Final = JSONDecoder(parse_int=float)
 _MAX_MEMBERS: Final = 10_000  # of the objects and lists along a path, together
@@ -51,7 +51,7 @@ class Reader:
         return self._parsed[data]
 
     def _composed(self, parts: Parts) -> Any:
-        """Return what `coord.codec.workflows.inputs.composed` gives a worker."""
+        """Return what `coord.node.codec.workflows.inputs.composed` gives a worker."""
         found: list[tuple[str, Any]] = []
         lists: dict[str, list[Any]] = {}
         for part in parts:

@@ -8,9 +8,9 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
-from coord.records import NamedTuple
 
 FactValue = str | int | float | bool
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from coord.common.pointers import MARK
 from coord.core.base.context import Context
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
@@ -44,7 +45,6 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, parts_size
-from coord.pointers import MARK
 
 _STRIDE: Final = 1 << 20  # a cursor is the index of a list times this, plus that of a task
 _BYTES_A_STEP: Final = 1_024  # of `Context.steps_left`: reading so much JSON takes as long

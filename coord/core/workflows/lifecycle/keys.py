@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.lines import Line
 from coord.core.base.refusal import Rejected
@@ -35,7 +36,6 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, LineName
-from coord.records import NamedTuple
 
 _FAILURES: Final = frozenset({WorkflowState.FAILED, WorkflowState.TIMED_OUT})
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Thing, Verb
 from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Caller, Context
@@ -62,7 +63,6 @@ from coord.core.workflows.state.records import (
     Workflow,
 )
 from coord.core.workflows.state.tables import FlowTables, find_workflow, flow_tables
-from coord.records import dataclass
 
 _HIDING_LEVEL: Final = 7  # from which on other nodes than approvals tell strangers nothing
 _EARLY_LEVEL: Final = 8  # from which on a decision that is too early has a refusal of its own

@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.access import SOME_NAME, Span, only
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
@@ -21,7 +22,6 @@ from coord.core.workflows.state.tables import (
     find_workflow,
     flow_tables,
 )
-from coord.records import NamedTuple
 
 SERVICE: Final = "coord.v1.Workflows"
 # Costs in microseconds: see `coord.core.domains`.

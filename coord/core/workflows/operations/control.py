@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     check_bytes,
@@ -72,7 +73,6 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, node_within
-from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import field
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import author_in
 from coord.core.base.bounds import check_bytes, validate_name
@@ -33,7 +34,6 @@ from coord.core.workflows.lifecycle.instances import drop_if_unused, need_childr
 from coord.core.workflows.operations.common import NODE_US, SERVICE, span_of_definition
 from coord.core.workflows.state.records import Stored
 from coord.core.workflows.state.tables import FlowTables, find_definition, stored_size
-from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

@@ -10,6 +10,7 @@ from collections.abc import Container
 from dataclasses import field, replace
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Caller, Context
@@ -117,7 +118,6 @@ from coord.core.workflows.state.tables import (
     rows_of,
     version_of,
 )
-from coord.records import NamedTuple, dataclass
 
 _MAX_COPIED: Final = 50_000
 """Nodes, results and items that one fork reads."""

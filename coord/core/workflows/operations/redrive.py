@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_utf8_size, validate_name
 from coord.core.base.context import Context
@@ -58,7 +59,6 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, Rows, find_workflow, flow_tables, rows_of
-from coord.records import NamedTuple, dataclass
 
 _MAX_SURVEYED: Final = 100_000
 """Nodes and items of maps that one resume examines, in a workflow and all its children."""

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import field, replace
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -62,7 +63,6 @@ from coord.core.workflows.state.tables import (
     flow_tables,
     graph_of,
 )
-from coord.records import NamedTuple, dataclass
 
 _JSON_BYTES_A_US: Final = 40
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import too_large
 from coord.core.base.context import Context
@@ -15,7 +16,6 @@ from coord.core.state import State
 from coord.core.workflows.data.reading import MAX_READ_BYTES, end_wait
 from coord.core.workflows.operations.common import STEP_US
 from coord.core.workflows.state.tables import FlowTables
-from coord.records import dataclass
 
 _STEPS: Final = 32  # that the job gets, however busy the entry is
 _BYTES_A_US: Final = 40  # of JSON

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from itertools import count, filterfalse, islice
 from typing import Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb
 from coord.core.base.bounds import validate_name
 from coord.core.base.context import Caller, Context
@@ -66,7 +67,6 @@ from coord.core.workflows.state.tables import (
     grow_graph,
     set_version,
 )
-from coord.records import NamedTuple, dataclass
 
 
 @dataclass(slots=True)

@@ -6,6 +6,7 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Rejected
@@ -45,7 +46,6 @@ from coord.core.workflows.state.tables import (
     flow_tables,
     version_of,
 )
-from coord.records import NamedTuple
 
 _SHOWN_TASKS: Final = 100
 _LISTED_AT_ONCE: Final = 2_000

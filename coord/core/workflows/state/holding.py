@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final
 
+from coord.common.pointers import MARK
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.table import Table
 from coord.core.base.values import Ref, Value
@@ -38,8 +40,6 @@ from coord.core.workflows.state.tables import (
     signal_size,
     waiting_size,
 )
-from coord.pointers import MARK
-from coord.records import NamedTuple
 
 Change = Callable[[str, Value], Value]
 """A function that returns the form in which a row of a namespace is to hold a value."""

@@ -19,6 +19,7 @@ from dataclasses import field
 from enum import Enum, IntEnum
 from typing import Any, Final
 
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.authors import Author
 from coord.core.base.names import Name
 from coord.core.base.values import Value
@@ -26,7 +27,6 @@ from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.records import Task
 from coord.core.workflows.definitions.graph import Graph
 from coord.core.workflows.definitions.model import Definition, FactValue, Node
-from coord.records import NamedTuple, dataclass
 
 WORKFLOW_TIMER: Final = 11  # ident: serial
 NODE_TIMER: Final = 12  # ident: (serial of the workflow, place of the node)

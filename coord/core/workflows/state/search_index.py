@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator
 from heapq import merge
 from typing import Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.workflows.definitions.model import FactValue
 from coord.core.workflows.state.records import Facts, Workflow, WorkflowState
-from coord.records import NamedTuple
 
 _BEHIND_ALL: Final = 1 << 64
 _LEAST_NUMBER: Final = -(1 << 63)

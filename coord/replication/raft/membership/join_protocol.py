@@ -22,7 +22,7 @@ from coord.replication.raft.membership.join_rules import (
 )
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.replica_context import ReplicaContext
-from coord.wal import JoinState, Standing
+from coord.storage.wal import JoinState, Standing
 
 ASK_AGAIN_S = 0.1
 FORGET_APPLICANT_S = 1.0

@@ -35,10 +35,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.membership import Membership, same_ids
 from coord.replication.raft.plausibility import MAX_AHEAD
-from coord.wal import Founders, JoinState, Standing
+from coord.storage.wal import Founders, JoinState, Standing
 
 
 @dataclass(frozen=True, slots=True)

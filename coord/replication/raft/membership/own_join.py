@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coord.wal import JoinState, Standing
+from coord.storage.wal import JoinState, Standing
 
 
 class OwnJoin:

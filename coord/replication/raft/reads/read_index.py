@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import field
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 
 _CROWDED = 16
 _MOST_CROWDED = 18

@@ -27,7 +27,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import field
 from typing import Protocol
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.messages import Message
 
 MAX_PENDING = 16

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from coord.durations import backoff
+from coord.common.durations import backoff
 from coord.replication.background import AWAITED, UNHURRIED
 from coord.replication.membership import encode_members
 from coord.replication.messages import Message
@@ -25,7 +25,7 @@ from coord.replication.raft.snapshots.transfer import (
 from coord.replication.raft.snapshots.values import SnapshotValues
 from coord.replication.raft.snapshots.wiping import Wipe
 from coord.replication.recovery import BASE_COMMAND, membership_of
-from coord.wal import DiskFullError, SnapshotMeta, SnapshotRejectedError, SnapshotStore
+from coord.storage.wal import DiskFullError, SnapshotMeta, SnapshotRejectedError, SnapshotStore
 
 FEWEST_ENTRIES = 10_000  # between two snapshots, however small the state
 REPLAY_COST = 4  # applying a byte of the log takes at least as long as writing this many of state

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 
 from coord.replication.errors import SnapshotUnusableError
 from coord.replication.port import KeepsValues, LoadsAside, OnKey, StateMachine
-from coord.values.inventory import Inventory
-from coord.wal import SnapshotMeta, SnapshotStore
+from coord.storage.values.inventory import Inventory
+from coord.storage.wal import SnapshotMeta, SnapshotStore
 
 
 def load(

@@ -21,12 +21,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
-from coord.records import dataclass
+from coord.common.records import dataclass
 from coord.replication.errors import FatalReplicaError
 from coord.replication.messages import Message
 from coord.replication.port import SnapshotSource
-from coord.values.writer import Synced
-from coord.wal import (
+from coord.storage.values.writer import Synced
+from coord.storage.wal import (
     DiskFullError,
     RawSnapshotWriter,
     SnapshotMeta,

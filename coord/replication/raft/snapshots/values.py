@@ -12,9 +12,9 @@ from typing import Final
 
 from coord.replication.port import KeepsValues, SnapshotSource, StateMachine
 from coord.replication.raft.snapshots.transfer import KEEP_SNAPSHOTS
-from coord.values.front import Values
-from coord.values.inventory import Pin
-from coord.values.upkeep import Census, Upkeep
+from coord.storage.values.front import Values
+from coord.storage.values.inventory import Pin
+from coord.storage.values.upkeep import Census, Upkeep
 
 _REST: Final = 10.0  # between snapshots for garbage alone, in times the duration of the last one
 

@@ -18,7 +18,7 @@ from coord.client import (
 )
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
-from coord.escapes import escape_text, json_text
+from coord.common.escapes import escape_text, json_text
 from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.rendering import HEADERS, download

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from coord.client import NotFoundError, TaskApproval
 from coord.client.tasks.approvals import BYTES_MARK, stored_content
-from coord.pointers import MAX_INLINE_BYTES
+from coord.common.pointers import MAX_INLINE_BYTES
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit

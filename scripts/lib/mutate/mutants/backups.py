@@ -6,33 +6,33 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
-_TESTS: Final = "tests/unit/backup/test_{}.py"
+_TESTS: Final = "tests/unit/storage/backup/test_{}.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "encrypted-backup-may-end-at-any-block",
-        "coord/backup/encryption.py",
+        "coord/storage/backup/encryption.py",
         "bytes([last])",
         "bytes([0])",
         _TESTS.format("format"),
     ),
     mutant(
         "backup-replaces-a-file",
-        "coord/backup/directory.py",
+        "coord/storage/backup/directory.py",
         "os.link(self._partial, self._path)",
         "os.replace(self._partial, self._path)",
         _TESTS.format("directory"),
     ),
     mutant(
         "retention-prunes-other-clusters",
-        "coord/backup/series.py",
+        "coord/storage/backup/series.py",
         "for file in files if self._names.fullmatch(file.name))",
         "for file in files)",
         _TESTS.format("directory"),
     ),
     mutant(
         "scheduled-backup-is-not-read-back",
-        "coord/backup/series.py",
+        "coord/storage/backup/series.py",
         "reader.finish()",
         "pass",
         "tests/unit/node/test_backup_schedule.py",
@@ -53,14 +53,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "backup-verifies-without-its-values",
-        "coord/recovery/verify.py",
+        "coord/node/recovery/verify.py",
         "if wanted:",
         "if False:",
-        "tests/unit/recovery/test_verify.py",
+        "tests/unit/node/recovery/test_verify.py",
     ),
     mutant(
         "restarted-survivor-backs-up-without-its-log",
-        "coord/rpc/streams/backup.py",
+        "coord/node/rpc/streams/backup.py",
         "if age_ms is None and backend.replicator.has_unapplied_data:",
         "if False:",
         "tests/integration/test_backups.py",

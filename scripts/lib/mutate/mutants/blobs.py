@@ -13,14 +13,14 @@ _VALUES: Final = "tests/unit/testing/test_large_values.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "reader-mixes-two-versions-of-a-blob",
-        "coord/rpc/services/blobs.py",
+        "coord/node/rpc/services/blobs.py",
         "if request.version and request.version != info.version:",
         "if False:",
         f"{_NAMED}::test_a_reader_never_gets_a_mix_or_a_short_stream",
     ),
     mutant(
         "uploads-are-not-paced",
-        "coord/rpc/services/blobs.py",
+        "coord/node/rpc/services/blobs.py",
         "_CHUNKS_IN_FLIGHT: Final = 1",
         "_CHUNKS_IN_FLIGHT: Final = 64",
         f"{_NAMED}::test_concurrent_uploads_put_one_chunk_at_a_time_into_the_log",
@@ -48,7 +48,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "large-input-skips-its-schema",
-        "coord/rpc/services/workflows/schemas.py",
+        "coord/node/rpc/services/workflows/schemas.py",
         "await self._compare_upload(call, schema, command.input)",
         "pass",
         f"{_EDGES}::test_a_large_input_is_checked_against_the_schema",
@@ -62,7 +62,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "old-reader-gets-a-pointer",
-        "coord/rpc/services/old_readers.py",
+        "coord/node/rpc/services/old_readers.py",
         "raise errors.large_value()",
         "pass",
         f"{_VALUES}::test_old_readers_get_an_error_and_old_workers_no_task",

@@ -6,95 +6,95 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
-_PROPOSER: Final = "tests/unit/runtime/test_proposer.py"
-_WAITING: Final = "tests/unit/runtime/test_watches.py"
+_PROPOSER: Final = "tests/unit/node/runtime/test_proposer.py"
+_WAITING: Final = "tests/unit/node/runtime/test_watches.py"
 _RETRY: Final = "tests/unit/client/test_retry.py"
-_FORWARDING: Final = "tests/unit/rpc/test_forwarding.py"
+_FORWARDING: Final = "tests/unit/node/rpc/test_forwarding.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "retry-at-once-not-told-from-the-default",
-        "coord/codec/tasks/commands.py",
+        "coord/node/codec/tasks/commands.py",
         'm.retry_after_ms if m.HasField("retry_after_ms") else None',
         "m.retry_after_ms or None",
-        "tests/unit/codec/test_commands.py",
+        "tests/unit/node/codec/test_commands.py",
     ),
     mutant(
         "unknown-outcome-shown-as-definite",
-        "coord/runtime/errors.py",
+        "coord/node/runtime/errors.py",
         "ServiceReason.OUTCOME_UNKNOWN, message, definite=False",
         "ServiceReason.OUTCOME_UNKNOWN, message, definite=True",
-        "tests/unit/rpc/test_status.py",
+        "tests/unit/node/rpc/test_status.py",
     ),
     mutant(
         "given-up-proposal-told-as-definite",
-        "coord/runtime/proposer.py",
+        "coord/node/runtime/proposer.py",
         'OutcomeUnknownError("the proposal was abandoned")',
         "BusyError(0)",
         _PROPOSER,
     ),
     mutant(
         "replies-in-the-wrong-order",
-        "coord/runtime/proposer.py",
+        "coord/node/runtime/proposer.py",
         "zip(requests, applied.replies, strict=True)",
         "zip(requests, applied.replies[::-1], strict=True)",
         _PROPOSER,
     ),
     mutant(
         "proposed-after-its-deadline",
-        "coord/runtime/proposer.py",
+        "coord/node/runtime/proposer.py",
         "if pending.expires_at <= now:",
         "if False:",
         _PROPOSER,
     ),
     mutant(
         "forwarded-write-repeated-after-lost-contact",
-        "coord/rpc/forwarding.py",
+        "coord/node/rpc/forwarding.py",
         "    if method.writes:\n",
         "    if not method.writes:\n",
         _FORWARDING,
     ),
     mutant(
         "forwarded-failure-told-as-definite",
-        "coord/rpc/forwarding.py",
+        "coord/node/rpc/forwarding.py",
         "definite=not method.writes",
         "definite=True",
         _FORWARDING,
     ),
     mutant(
         "cluster-time-passes-without-a-leader",
-        "coord/runtime/cluster_clock.py",
+        "coord/node/runtime/cluster_clock.py",
         "if not self._running:\n            return self._last_stamp_ms - ",
         "if not self._base_ns:\n            return self._last_stamp_ms - ",
-        "tests/unit/runtime/test_cluster_clock.py",
+        "tests/unit/node/runtime/test_cluster_clock.py",
     ),
     mutant(
         "level-raised-beside-an-older-member",
-        "coord/runtime/level_keeper.py",
+        "coord/node/runtime/level_keeper.py",
         "        if missing:\n",
         "        if False:\n",
         "tests/integration/test_node_levels.py",
     ),
     mutant(
         "one-task-wakes-every-claim",
-        "coord/runtime/claim_queue.py",
+        "coord/node/runtime/claim_queue.py",
         "left = count - let_through.get((queue, kind), 0)",
         "left = count",
         _WAITING,
     ),
     mutant(
         "slots-filled-twice",
-        "coord/rpc/streams/credit.py",
+        "coord/node/rpc/streams/credit.py",
         "self._open_slots += self._claims.pop(sequence) - tasks",
         "self._open_slots += self._claims.pop(sequence)",
-        "tests/unit/rpc/test_work_credit.py",
+        "tests/unit/node/rpc/test_work_credit.py",
     ),
     mutant(
         "lost-task-not-told-to-its-worker",
-        "coord/runtime/lease_watch.py",
+        "coord/node/runtime/lease_watch.py",
         "(task.token == fencing_token and task.lease is not None)",
         "task.token == fencing_token",
-        "tests/unit/runtime/test_lease_watch.py",
+        "tests/unit/node/runtime/test_lease_watch.py",
     ),
     mutant(
         "unprotected-write-repeated-by-the-client",

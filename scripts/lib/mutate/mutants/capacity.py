@@ -12,10 +12,10 @@ _FULL: Final = "tests/unit/testing/test_full_cluster.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "running-work-has-no-reserve",
-        "coord/runtime/state_quota.py",
+        "coord/node/runtime/state_quota.py",
         "full = [one for one in full if one.exhausted]",
         "pass",
-        "tests/unit/runtime/test_state_quota.py",
+        "tests/unit/node/runtime/test_state_quota.py",
     ),
     mutant(
         "a-full-cluster-costs-an-attempt",

@@ -247,16 +247,16 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "chunk-guessed-from-the-rows-before",
-        "coord/codec/snapshot.py",
+        "coord/node/codec/snapshot.py",
         "if weight > _MAX_ROW_WEIGHT or (group and (room < 0 or name != group[0])):",
         "if group and name != group[0]:",
-        "tests/unit/codec/test_snapshot_sizes.py",
+        "tests/unit/node/codec/test_snapshot_sizes.py",
     ),
     mutant(
         "equal-values-restored-one-by-one",
         "coord/core/snapshot.py",
         "state.replies.load(of_table, lambda row: reply_kinds.decode_kept(row, sharing.part))",
         "state.replies.load(of_table)",
-        "tests/unit/codec/test_snapshot_sizes.py",
+        "tests/unit/node/codec/test_snapshot_sizes.py",
     ),
 )

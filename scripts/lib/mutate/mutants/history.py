@@ -6,56 +6,56 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
-_RUNS: Final = "tests/unit/history/test_history_runs.py"
-_BLOCKS: Final = "tests/unit/history/test_history_blocks.py"
-_STORE: Final = "tests/unit/history/test_history_store.py"
+_RUNS: Final = "tests/unit/node/history/test_history_runs.py"
+_BLOCKS: Final = "tests/unit/node/history/test_history_blocks.py"
+_STORE: Final = "tests/unit/node/history/test_history_store.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "history-shows-runs-of-any-queue",
-        "coord/rpc/services/history/service.py",
+        "coord/node/rpc/services/history/service.py",
         "self._check_reader(call, found.records[0].head)",
         "pass",
         _RUNS,
     ),
     mutant(
         "erasure-crosses-namespaces",
-        "coord/history/segment.py",
+        "coord/node/history/segment.py",
         "head.namespace == erasure.namespace",
         "True",
         _RUNS,
     ),
     mutant(
         "block-mixes-search-terms",
-        "coord/history/blocks.py",
+        "coord/node/history/blocks.py",
         "and common == shared",
         "",
         _BLOCKS,
     ),
     mutant(
         "page-repeats-a-block",
-        "coord/history/segment.py",
+        "coord/node/history/segment.py",
         " if one.revision <= last]",
         "]",
         _BLOCKS,
     ),
     mutant(
         "replay-restores-erased-runs",
-        "coord/history/store.py",
+        "coord/node/history/store.py",
         "if row[0] > catalog.revision",
         "if row[0] != catalog.revision",
         _STORE,
     ),
     mutant(
         "unlisted-erasures-ignored",
-        "coord/history/store.py",
+        "coord/node/history/store.py",
         "if catalog.erased < batch.settings.horizon:",
         "if False:",
         _STORE,
     ),
     mutant(
         "history-releases-a-shared-value",
-        "coord/history/values.py",
+        "coord/node/history/values.py",
         "if counts[key] < _ONE:",
         "if counts[key] < 2 * _ONE:",
         _STORE,

@@ -40,7 +40,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "results-for-any-fencing-token",
-        "coord/rpc/services/workflows/service.py",
+        "coord/node/rpc/services/workflows/service.py",
         "check_held(state, task, token, namespace, caller)",
         "check_held(state, task, token, namespace)",
         _WORKFLOWS,

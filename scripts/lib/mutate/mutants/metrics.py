@@ -11,7 +11,7 @@ _TESTS: Final = "tests/integration/test_metrics.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "followers-export-the-replicated-state",
-        "coord/metrics/exporter.py",
+        "coord/node/metrics/exporter.py",
         "is_leader = node.status.role is Role.LEADER",
         "is_leader = True",
         _TESTS,
@@ -25,14 +25,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "combined-counters-go-down",
-        "coord/metrics/groups.py",
+        "coord/node/metrics/groups.py",
         "max(0, total - self._last_sums[at])",
         "total - self._last_sums[at]",
         _TESTS,
     ),
     mutant(
         "a-scrape-reads-every-queue",
-        "coord/metrics/groups.py",
+        "coord/node/metrics/groups.py",
         "work += self.group.cost(node.state, name)",
         "work += 0",
         _TESTS,

@@ -40,7 +40,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "decidable-approvals-reveal-unreadable-workflows",
-        "coord/rpc/services/workflows/approvals.py",
+        "coord/node/rpc/services/workflows/approvals.py",
         " and _may(caller, Verb.READ, namespace, one):",
         ":",
         "tests/unit/testing/test_operator_reads.py"

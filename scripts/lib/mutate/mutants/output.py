@@ -6,7 +6,7 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
-_LEADER: Final = "tests/unit/runtime/test_task_output.py"
+_LEADER: Final = "tests/unit/node/runtime/test_task_output.py"
 _MODEL: Final = "tests/property/test_output_model.py"
 _NODE: Final = "tests/integration/test_node_output.py"
 _DURABLE: Final = "tests/unit/testing/test_durable_output.py"
@@ -22,7 +22,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "reader-keeps-replaced-output",
-        "coord/rpc/services/tasks/stored_output.py",
+        "coord/node/rpc/services/tasks/stored_output.py",
         "if at < 0 or segments[at].entry.token != token:",
         "if at < 0:",
         _DURABLE,
@@ -43,35 +43,35 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "chunk-that-comes-again-is-kept-twice",
-        "coord/runtime/output/kept.py",
+        "coord/node/runtime/output/kept.py",
         "if number > self.last:",
         "if number:",
-        "tests/unit/runtime/test_output_kept.py",
+        "tests/unit/node/runtime/test_output_kept.py",
     ),
     mutant(
         "output-of-a-dead-attempt-is-shown",
-        "coord/runtime/output/task_output.py",
+        "coord/node/runtime/output/task_output.py",
         "if task.token > reader.token:",
         "if not reader.token:",
         _LEADER,
     ),
     mutant(
         "new-leader-says-that-there-was-no-output",
-        "coord/runtime/output/task_output.py",
+        "coord/node/runtime/output/task_output.py",
         "return 0 if is_kept and not self._has_missed(task) else None",
         "return 0",
         _LEADER,
     ),
     mutant(
         "output-taken-from-whoever-sends-it",
-        "coord/rpc/services/tasks/output.py",
+        "coord/node/rpc/services/tasks/output.py",
         "        if refused is None:\n            chunks",
         "        if True:\n            chunks",
         f"{_NODE}::test_only_the_current_token_may_write",
     ),
     mutant(
         "output-of-an-earlier-term-taken",
-        "coord/rpc/services/tasks/output.py",
+        "coord/node/rpc/services/tasks/output.py",
         "if request.term != self._backend.leadership.term:",
         "if not request.term:",
         f"{_NODE}::test_a_request_of_an_earlier_term_changes_nothing",

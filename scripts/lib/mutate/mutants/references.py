@@ -13,21 +13,21 @@ _COMPRESSION: Final = "tests/integration/test_compression.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "placeholder-is-sent",
-        "coord/rpc/value_reads.py",
+        "coord/node/rpc/value_reads.py",
         "if not self._missing:\n                    return result",
         "if True:\n                    return result",
         _READS,
     ),
     mutant(
         "claim-sends-a-placeholder",
-        "coord/rpc/services/tasks/claims.py",
+        "coord/node/rpc/services/tasks/claims.py",
         "if not unreadable and not reader.has_missed:",
         "if not unreadable:",
         _READS,
     ),
     mutant(
         "unreachable-value-kills-its-task",
-        "coord/rpc/services/tasks/claims.py",
+        "coord/node/rpc/services/tasks/claims.py",
         "if error.lost:",
         "if True:",
         _READS,
@@ -48,14 +48,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "key-from-the-client-is-trusted",
-        "coord/codec/compressed.py",
+        "coord/node/codec/compressed.py",
         "one.key = key_of(",
         "one.key = one.key or key_of(",
         _COMPRESSION,
     ),
     mutant(
         "frame-decides-how-much-is-decompressed",
-        "coord/codec/values.py",
+        "coord/node/codec/values.py",
         "if zstandard.frame_content_size(frame) != size:",
         "if False:",
         _COMPRESSION,

@@ -41,7 +41,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "served-before-the-revision-is-raised",
-        "coord/rpc/restore_gate.py",
+        "coord/node/rpc/restore_gate.py",
         "self._dispatcher.add_interceptor(self)",
         "pass",
         _CLUSTER,

@@ -7,8 +7,8 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant, mutant
 
 _FIRING: Final = "coord/core/schedules/firing.py"
-_CORE: Final = "tests/unit/schedules/test_model.py"
-_CLUSTER: Final = "tests/unit/schedules/test_schedules.py"
+_CORE: Final = "tests/unit/node/runtime/schedules/test_model.py"
+_CLUSTER: Final = "tests/unit/node/runtime/schedules/test_schedules.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
@@ -41,9 +41,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "a-repeated-hour-fires-twice",
-        "coord/cron.py",
+        "coord/common/cron.py",
         "if due_ms > after_ms:",
         "if True:",
-        "tests/unit/schedules/test_cron.py",
+        "tests/unit/common/test_cron.py",
     ),
 )

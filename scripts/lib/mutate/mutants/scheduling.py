@@ -97,7 +97,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "claims-sleep-while-a-key-opens",
-        "coord/runtime/task_supply.py",
+        "coord/node/runtime/task_supply.py",
         "held_by.update(_with_keys(tables, namespace, demands))\n            continue",
         "continue",
         "tests/integration/test_node_limit_keys.py",

@@ -32,7 +32,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "lease-counts-from-before-the-wait",
-        "coord/clock.py",
+        "coord/common/clock.py",
         "return answered_s if sure_contact_ms else asked_s",
         "return asked_s",
         f"{_CLUSTER}::test_a_plain_function_crashes_where_it_talks_to_the_cluster",

@@ -6,51 +6,51 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
-_UPKEEP: Final = "tests/unit/values/test_upkeep.py"
+_UPKEEP: Final = "tests/unit/storage/values/test_upkeep.py"
 _REAL: Final = "tests/integration/test_replication_values.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "value-checksum-not-checked",
-        "coord/values/port.py",
+        "coord/storage/values/port.py",
         " and crc == checksum(key, value)",
         "",
-        "tests/unit/values/test_sqlite.py",
+        "tests/unit/storage/values/test_sqlite.py",
     ),
     mutant(
         "values-not-synced-before-a-snapshot",
-        "coord/values/writer.py",
+        "coord/storage/values/writer.py",
         "self._syncs.append((self._written + len(self.pending), done))",
         "done(None)",
         _UPKEEP,
     ),
     mutant(
         "values-of-retained-snapshots-collected",
-        "coord/values/inventory.py",
+        "coord/storage/values/inventory.py",
         "*self._of_snapshots.values(), *pinned",
         "*pinned",
         _UPKEEP,
     ),
     mutant(
         "pinned-values-collected",
-        "coord/values/inventory.py",
+        "coord/storage/values/inventory.py",
         "*self._of_snapshots.values(), *pinned",
         "*self._of_snapshots.values()",
         _UPKEEP,
     ),
     mutant(
         "snapshot-installed-without-its-values",
-        "coord/values/upkeep.py",
+        "coord/storage/values/upkeep.py",
         "if self._repair.is_settled(running.source):",
         "if True:",
         _UPKEEP,
     ),
     mutant(
         "truncated-entries-read-again",
-        "coord/wal/positions.py",
+        "coord/storage/wal/positions.py",
         " and record.index != limit",
         "",
-        "tests/unit/wal/test_positions.py",
+        "tests/unit/storage/wal/test_positions.py",
     ),
     mutant(
         "log-stays-in-memory",

@@ -10,8 +10,8 @@ import pytest
 from agentnode import Agent, Context, PermanentError, Result, wait_for
 from agentnode.handler.workflow_input import Payload
 from coord.client import PayloadForm
+from coord.node.runtime.driver import Driver
 from coord.pb import workflow_pb2 as pb
-from coord.runtime.driver import Driver
 from coord.testing import LocalCluster
 from coord.workflow.digest import digest_of
 
@@ -86,7 +86,7 @@ async def test_the_form_is_in_no_digest():
 
 
 async def test_level_7_ignores_the_form(monkeypatch):
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=7))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=7))
     agent, tag, _, _, spawning = deployment(new=False)
 
     @agent.workflow()

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from coord.history.history import History
-from coord.rpc.server import Driver
+from coord.node.history.history import History
+from coord.node.rpc.server import Driver
 from tests.support.dashboard import dashboard
 from tests.unit.web.dashboard import test_mailbox_page as carts
 from tests.unit.web.dashboard import test_story as stories
@@ -37,7 +37,7 @@ async def test_a_slow_history_does_not_make_a_run_look_free(
 
 
 async def test_the_pages_before_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=8))
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
     async with dashboard() as d:
         d.cluster.work(stories.agent)
         d.cluster.work(carts.agent)

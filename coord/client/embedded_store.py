@@ -1,0 +1,167 @@
+"""How programs and commands find and use the embedded store."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import sys
+from collections import Counter
+from pathlib import Path
+from threading import Lock, Timer
+from typing import Final, NoReturn
+
+from coord.client.transport.endpoints import VARIABLE
+from coord.client.transport.stand_in import stand_in
+from coord.common.escapes import escape_text
+from coord.embedded import directory as directories
+from coord.embedded.directory import Directory, chosen_directory, directory_of, holds_store
+from coord.embedded.directory import StoreError as StoreError  # noqa: PLC0414
+from coord.embedded.link import Link
+from coord.security.credentials import Origin, origin_of
+
+LINGER_S: Final = 5.0  # so that consecutive runs in one process share a node
+
+
+def is_cluster_configured(origin: Origin | None = None) -> bool:
+    """Return whether endpoints, credentials or a test select a cluster instead of the store."""
+    if stand_in() is not None:
+        return True
+    if endpoints := os.environ.get(VARIABLE, "").strip():
+        return directory_of(endpoints) is None
+    origin = origin or origin_of()
+    return bool(origin.path or origin.token or origin.base.secure or origin.base.endpoints)
+
+
+class Store:
+    """One use of a store, as a synchronous or asynchronous context manager. Entering waits until
+    the store is ready, and raises StoreError if it cannot start."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+        self.directory = link.directory.path
+        self.endpoint = link.directory.endpoint
+
+    async def lost(self) -> NoReturn:
+        """Raise StoreError once the store is permanently unavailable."""
+        # Polled, because a callback on the shared future could never be removed again.
+        while not self._link.failure.done():  # noqa: ASYNC110
+            await asyncio.sleep(0.2)
+        raise StoreError(self._link.failure.result())
+
+    def __enter__(self) -> Store:
+        try:
+            self._link.settled.result()
+        except BaseException:
+            self.__exit__()
+            raise
+        if self._link.failure.done():
+            self.__exit__()
+            raise StoreError(self._link.failure.result())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _links.release(self._link)
+
+    async def __aenter__(self) -> Store:
+        try:
+            await asyncio.wrap_future(self._link.settled)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self.__enter__()
+
+    async def __aexit__(self, *_: object) -> None:
+        self.__exit__()
+
+
+def use_store(directory: Path | None = None) -> Store:
+    """Create the store if necessary, and begin to start or join its node in the background.
+    `directory` defaults to COORD_DIR, then to ./.coord. Raises StoreError."""
+    return Store(_links.acquire(directory.resolve() if directory else chosen_directory()))
+
+
+def store_for_command(program: str, origin: Origin) -> str:
+    """Return the endpoint of an existing store for a command without endpoints, or "" if it should
+    use a cluster. The store stays available until the process exits. Raises StoreError."""
+    if is_cluster_configured(origin):
+        return ""
+    is_named = bool(os.environ.get(directories.VARIABLE))
+    if not is_named and not holds_store(Path(directories.DEFAULT)):
+        return ""
+    directory = chosen_directory()
+    if not holds_store(directory):
+        raise StoreError(
+            f"there is no embedded store in {directory}: run your application first, or correct "
+            f"{directories.VARIABLE}"
+        )
+    endpoint = use_store(directory).__enter__().endpoint
+    sys.stderr.write(f"{program}: using the embedded store in {escape_text(str(directory))}\n")
+    return endpoint
+
+
+class _Links:
+    """The links of this process, each shared by all uses of its store."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self._lock = Lock()
+        self._uses: Counter[Link] = Counter()
+        self._idle: dict[Link, Timer] = {}
+
+    def acquire(self, path: Path) -> Link:
+        with self._lock:
+            for link in self._uses:
+                found = link.directory
+                if found.path == path and found.is_in_place() and not link.failure.done():
+                    break
+            else:
+                link = Link(Directory(path))
+            self._uses[link] += 1
+            if timer := self._idle.pop(link, None):
+                timer.cancel()
+            return link
+
+    def release(self, link: Link) -> None:
+        with self._lock:
+            if not self._uses[link]:  # closed, or inherited through a fork
+                return
+            self._uses[link] -= 1
+            if not self._uses[link]:
+                timer = self._idle[link] = Timer(LINGER_S, self._close_if_idle, (link,))
+                timer.daemon = True
+                timer.start()
+
+    def _close_if_idle(self, link: Link) -> None:
+        with self._lock:
+            if self._idle.pop(link, None) is None:
+                return
+            del self._uses[link]
+        link.close()
+        link.directory.close()
+
+    def close(self) -> None:
+        with self._lock:
+            links = list(self._uses)
+            for timer in self._idle.values():
+                timer.cancel()
+            self._uses.clear()
+            self._idle.clear()
+        for link in links:
+            link.close()
+            link.directory.close()
+
+
+_links: Final = _Links()
+
+
+@atexit.register
+def close_stores() -> None:
+    """Leave all stores now, and wait for the nodes that have no other users to exit."""
+    _links.close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_links.reset)

@@ -1,0 +1,1 @@
+"""Helpers that several layers share. They import no other layer."""

@@ -1,0 +1,31 @@
+"""Blobs: requests to commands, replies to responses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.attachments.commands import BlobDeleted, BlobWritten, DeleteBlob, WriteBlob
+from coord.core.blobs.store import BLOBS_LEVEL
+from coord.node.codec.compressed import Compressible
+from coord.node.codec.row import Kind, row_of
+
+
+class BlobKind(Kind):
+    """The commands about blobs."""
+
+    WRITE_BLOB = 235
+    DELETE_BLOB = 236
+
+
+K = BlobKind
+
+ROWS: Final = (
+    row_of(
+        K.WRITE_BLOB,
+        WriteBlob,
+        reply=BlobWritten,
+        level=BLOBS_LEVEL,
+        compressible=Compressible("", "data"),
+    ),
+    row_of(K.DELETE_BLOB, DeleteBlob, reply=BlobDeleted, level=BLOBS_LEVEL),
+)

@@ -1,0 +1,41 @@
+"""What a task is to do: the message and the core's form."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from coord.core.tasks.family import Parent
+from coord.core.tasks.mail import Receipt
+from coord.core.tasks.spec import TaskSpec
+from coord.node.codec.scheduling import needs_in
+from coord.pb import task_pb2
+from coord.pb.workflow_pb2 import StartWorkflowRequest
+
+_NAMES: Final = {field: field.name for field in task_pb2.TaskSpec.DESCRIPTOR.fields}
+
+
+def spec_in(m: task_pb2.TaskSpec) -> TaskSpec:
+    """Return what a task is to do. Only the fields that are set are read: most tasks have few. Both
+    forms have the same names and defaults."""
+    spec = TaskSpec("", b"")
+    for field, value in m.ListFields():
+        name = _NAMES[field]
+        if name == "labels":
+            spec.labels = {key: value[key] for key in value}  # far faster than dict(value)
+        elif name == "needs":
+            spec.needs = needs_in(value)
+        else:
+            setattr(spec, name, value)
+    return spec
+
+
+def receipt_in(m: Any) -> Receipt | None:
+    """Return the receipt of a request, if it has one."""
+    return Receipt(m.receipt.topic, m.receipt.message_id) if m.HasField("receipt") else None
+
+
+def parent_in(m: task_pb2.SubmitRequest | StartWorkflowRequest) -> Parent | None:
+    """Return the parent that a request names, if any."""
+    if not m.HasField("parent"):
+        return None
+    return Parent(m.parent.task_id, m.parent.fencing_token, m.parent.called, m.parent.hedged)

@@ -1,0 +1,79 @@
+"""The encodings of values: a reference in a snapshot, and the stored form of its bytes."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgpack
+import zstandard
+
+from coord.common.checksum import crc32
+from coord.core.base.values import KEY_BYTES, PLAIN, ZSTD, Ref
+from coord.node.codec.errors import ValueDamagedError
+
+_REF_TYPE: Final = 1  # of the msgpack extension
+_REF: Final = struct.Struct(f">{KEY_BYTES}sII")
+
+OnRef = Callable[[Ref], None]
+"""A function that is called for each reference in a snapshot, as often as it occurs."""
+
+
+def ref_packer(on_ref: OnRef | None = None) -> Callable[[Any], msgpack.ExtType]:
+    """Return the `default` function with which msgpack packs references."""
+
+    def pack(value: Any) -> msgpack.ExtType:
+        if type(value) is not Ref:
+            raise TypeError(f"a row cannot contain a {type(value).__name__}")
+        if on_ref is not None:
+            on_ref(value)
+        return msgpack.ExtType(_REF_TYPE, _REF.pack(value.key, value.size, value.crc))
+
+    return pack
+
+
+def ref_unpacker(on_ref: OnRef | None = None) -> Callable[[int, bytes], Ref]:
+    """Return the `ext_hook` with which msgpack unpacks references. It raises ValueError."""
+
+    def unpack(code: int, data: bytes) -> Ref:
+        if code != _REF_TYPE or len(data) != _REF.size:
+            raise ValueError(f"extension type {code} with {len(data)} bytes is not a reference")
+        ref = Ref(*_REF.unpack(data))
+        if on_ref is not None:
+            on_ref(ref)
+        return ref
+
+    return unpack
+
+
+def plain_of(ref: Ref, stored: bytes) -> bytes:
+    """Return the plain bytes in the stored form of a value, after checking their size and CRC.
+    Raises ValueDamagedError."""
+    try:
+        return checked_plain(stored, ref.size, ref.crc)
+    except ValueDamagedError as error:
+        raise ValueDamagedError(f"value {ref.key[:8].hex()} is damaged: {error}") from None
+
+
+def checked_plain(stored: bytes, size: int, crc: int) -> bytes:
+    """Return the plain bytes in a stored form if they have this size and CRC. No more than `size`
+    bytes are decompressed. Raises ValueDamagedError."""
+    encoding, plain = stored[:1], stored[1:]
+    if encoding == ZSTD:
+        plain = _decompressed(plain, size)
+    elif encoding != PLAIN:
+        raise ValueDamagedError("its encoding is unknown")
+    if len(plain) != size or crc32(plain) != crc:
+        raise ValueDamagedError("its bytes do not match its size and CRC-32")
+    return plain
+
+
+def _decompressed(frame: bytes, size: int) -> bytes:
+    try:
+        # The library allocates what the frame states, whatever maximum it is given.
+        if zstandard.frame_content_size(frame) != size:
+            raise ValueDamagedError(f"its zstd frame does not state a content size of {size}")
+        return zstandard.ZstdDecompressor().decompress(frame, allow_extra_data=False)
+    except zstandard.ZstdError as error:
+        raise ValueDamagedError(f"it is not one valid zstd frame ({error})") from None

@@ -1,0 +1,144 @@
+"""Workflows: requests to commands, replies to responses."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from coord.core.base.limits import LIMITS
+from coord.core.base.values import VALUES_LEVEL
+from coord.core.workflows.operations.approvals import Decide
+from coord.core.workflows.operations.common import NodeChanged
+from coord.core.workflows.operations.control import (
+    ControlNode,
+    ControlWorkflow,
+    SignalWorkflow,
+    WorkflowChanged,
+    WorkflowSignalled,
+)
+from coord.core.workflows.operations.definitions import (
+    DefinitionPut,
+    DeleteDefinition,
+    PutDefinition,
+)
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.redrive import RedriveWorkflow, WorkflowRedriven
+from coord.core.workflows.operations.start import StartWorkflow, WorkflowStarted
+from coord.core.workflows.operations.supply import SupplyValues
+from coord.core.workflows.operations.upgrade import UpgradeWorkflow, WorkflowUpgraded
+from coord.core.workflows.state.records import RESUME_LEVEL
+from coord.node.codec.deployments import app_version_in
+from coord.node.codec.lookup import header_only
+from coord.node.codec.row import MAX_PARTS, Kind, row_of
+from coord.node.codec.tasks.specs import parent_in, receipt_in
+from coord.node.codec.tasks.traces import trace_in
+from coord.node.codec.workflows.definitions import (
+    canonical,
+    canonical_at_level_7,
+    definition_in,
+    facts_in,
+    items_in,
+)
+from coord.pb import workflow_pb2 as pb
+
+_LEVEL: Final = 6
+
+
+class WorkflowKind(Kind):
+    """The commands about workflows."""
+
+    PUT_DEFINITION = 160
+    DELETE_DEFINITION = 161
+    START_WORKFLOW = 162
+    SIGNAL_WORKFLOW = 163
+    DECIDE = 164
+    CONTROL_WORKFLOW = 165
+    CONTROL_NODE = 166
+    UPGRADE_WORKFLOW = 167
+    REDRIVE_WORKFLOW = 170
+    FORK_WORKFLOW = 171
+    SUPPLY_VALUES = 231
+
+
+def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
+    earlier = partial(canonical_at_level_7, m.definition)
+    return PutDefinition(definition_in(m.definition), *canonical(m.definition), earlier)
+
+
+def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
+    facts = facts_in(m.attributes)
+    return StartWorkflow(
+        m.id,
+        m.definition,
+        m.input,
+        facts,
+        m.retention_ms,
+        parent_in(m),
+        app_version_in(m),
+        trace_in(m.trace),
+    )
+
+
+def _signal(m: pb.SignalWorkflowRequest) -> SignalWorkflow:
+    signal = m.signal
+    return SignalWorkflow(m.id, signal.name, signal.value, signal.id, receipt_in(m))
+
+
+def _control_node(m: pb.ControlNodeRequest) -> ControlNode:
+    facts, items = facts_in(m.facts), items_in(m.items)
+    return ControlNode(m.id, m.node, m.control, m.result, facts, m.reason, items)
+
+
+def _upgrade(m: pb.UpgradeWorkflowRequest) -> UpgradeWorkflow:
+    return UpgradeWorkflow(m.id, m.definition, app_version_in(m))
+
+
+def _fork(m: pb.ForkWorkflowRequest) -> ForkWorkflow:
+    given = m.input if m.HasField("input") else None
+    return ForkWorkflow(
+        m.id,
+        m.node,
+        m.new_id,
+        given,
+        m.definition,
+        app_version_in(m),
+        tuple(m.values),
+        trace_in(m.trace),
+    )
+
+
+K = WorkflowKind
+
+ROWS: Final = (
+    row_of(
+        K.PUT_DEFINITION,
+        PutDefinition,
+        _put,
+        reply=DefinitionPut,
+        level=_LEVEL,
+        max_parts=4 * LIMITS.max_workflow_edges,
+    ),
+    row_of(K.DELETE_DEFINITION, DeleteDefinition, level=_LEVEL),
+    row_of(K.START_WORKFLOW, StartWorkflow, _start, reply=WorkflowStarted, level=_LEVEL),
+    row_of(K.SIGNAL_WORKFLOW, SignalWorkflow, _signal, reply=WorkflowSignalled, level=_LEVEL),
+    row_of(K.DECIDE, Decide, reply=NodeChanged, level=_LEVEL),
+    row_of(K.CONTROL_WORKFLOW, ControlWorkflow, reply=WorkflowChanged, level=_LEVEL),
+    row_of(
+        K.CONTROL_NODE,
+        ControlNode,
+        _control_node,
+        reply=NodeChanged,
+        level=_LEVEL,
+        max_parts=LIMITS.max_map_items + MAX_PARTS,
+    ),
+    row_of(K.UPGRADE_WORKFLOW, UpgradeWorkflow, _upgrade, reply=WorkflowUpgraded, level=_LEVEL),
+    row_of(K.REDRIVE_WORKFLOW, RedriveWorkflow, reply=WorkflowRedriven, level=RESUME_LEVEL),
+    row_of(K.FORK_WORKFLOW, ForkWorkflow, _fork, reply=WorkflowStarted, level=RESUME_LEVEL),
+    row_of(
+        K.SUPPLY_VALUES,
+        SupplyValues,
+        encode=header_only(pb.SupplyValuesResponse),
+        request=pb.SupplyValuesRequest,
+        level=VALUES_LEVEL,
+    ),
+)

@@ -1,0 +1,70 @@
+"""The metrics of topics, with the lag and the dead letters of their subscriptions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.names import Name
+from coord.core.state import State
+from coord.core.topics.queries import subscription_info
+from coord.core.topics.records import TOPIC_PREFIX
+from coord.core.topics.state import topic_tables
+from coord.node.metrics.groups import Column, Group, Row
+
+
+def _row(state: State, name: Name, now_ms: int) -> Row | None:
+    tables = topic_tables(state)
+    topic = tables.topics.get(name)
+    if topic is None:
+        return None
+    infos = [subscription_info(tables, one, now_ms) for one in topic.subscriptions]
+    return (
+        topic.count,
+        topic.size,
+        max((one.lag for one in infos), default=0),
+        max((one.lag_ms for one in infos), default=0) / 1000,
+        sum(one.in_flight for one in infos),
+        sum(one.dead_letters for one in infos),
+        sum(one.acknowledged for one in infos),
+        sum(one.redelivered for one in infos),
+        sum(one.missed for one in infos),
+    )
+
+
+def _cost(state: State, name: Name) -> int:
+    return 1 + len(topic_tables(state).topics[name].subscriptions)
+
+
+def _is_lasting(name: Name) -> bool:
+    """A mailbox with a key belongs to one user or conversation, and would use up the names."""
+    return not (name[1].startswith(TOPIC_PREFIX) and "/" in name[1].removeprefix(TOPIC_PREFIX))
+
+
+TOPICS: Final = Group(
+    "topic",
+    (
+        Column("coord_topic_messages", "Messages that are retained."),
+        Column("coord_topic_size_bytes", "The size of their values."),
+        Column(
+            "coord_topic_lag_messages",
+            "Unacknowledged messages of the subscription that has the most.",
+        ),
+        Column(
+            "coord_topic_lag_seconds",
+            "The age of the oldest message that a subscription has not acknowledged.",
+            max,
+        ),
+        Column("coord_topic_in_flight_messages", "Deliveries that consumers hold."),
+        Column("coord_topic_dead_letters", "Dead letters of all subscriptions."),
+        Column("coord_topic_acknowledged_total", "Acknowledgements in all subscriptions."),
+        Column("coord_topic_redelivered_total", "Deliveries after the first one of a message."),
+        Column(
+            "coord_topic_missed_total",
+            "Messages that retention removed before a subscription acknowledged them.",
+        ),
+    ),
+    lambda state, after: topic_tables(state).topics.keys_between(after, inclusive=(False, False)),
+    _row,
+    _cost,
+    may_name=_is_lasting,
+)

@@ -1,0 +1,159 @@
+"""The state in the data directory of a stopped node. Nothing in the directory is changed.
+
+A node does not store which entries were committed, so the state includes its whole log. Compared
+with what clients were told, it can lack writes that only other nodes had stored, and it can include
+writes that were never acknowledged."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from coord.core.base.table import SnapshotFormatError
+from coord.core.machine import Machine
+from coord.node.codec.envelope import to_batch
+from coord.node.codec.errors import CodecError
+from coord.node.codec.snapshot import decode_snapshot
+from coord.node.history.capture import Capture
+from coord.node.history.values import HeldValues
+from coord.node.recovery.errors import RecoveryError
+from coord.node.runtime.gc import building
+from coord.replication.entry_kinds import MEMBERS, REGULAR
+from coord.replication.membership import decode_members
+from coord.replication.recovery import recover_log
+from coord.storage.values.front import Values
+from coord.storage.values.sqlite import SqliteStore
+from coord.storage.wal import (
+    CleanStop,
+    DataDirectory,
+    Entry,
+    SnapshotMeta,
+    SnapshotStore,
+    Standing,
+    StorageDamagedError,
+    StorageError,
+    Vote,
+    VoteFile,
+)
+from coord.storage.wal.read_only import ReadOnlyFileSystem
+from coord.storage.wal.recovery import recover
+
+
+@dataclass(slots=True)
+class StoppedNode:
+    """What a data directory holds.
+
+    `machine` has applied the log up to `index`, an entry of `term`. Its `state.wall_ms` is the Unix
+    time of the last write that this node received. `voters` are the voting members at that point,
+    or () if the directory does not record them. `was_voting` is False for a node that was still
+    copying the state from the others. `logged_runs` has the runs recorded since the snapshot."""
+
+    path: Path
+    cluster_id: str
+    node_id: str
+    machine: Machine
+    index: int
+    term: int
+    voters: tuple[str, ...]
+    was_voting: bool
+    logged_runs: Capture = field(repr=False)
+    _store: SqliteStore = field(repr=False)
+    _logged_values: dict[bytes, bytes] = field(repr=False)  # these may not be in the store yet
+
+    @property
+    def is_complete(self) -> bool:
+        """True if the state certainly has every acknowledged write: this was the only voter."""
+        return self.voters == (self.node_id,)
+
+    def read_values(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return the stored form of each value, or None for one that is missing or damaged."""
+        stored = zip(keys, self._store.read(keys), strict=True)
+        return [self._logged_values.get(key, value) for key, value in stored]
+
+    def close_values(self) -> None:
+        """Close the files of the values. Idempotent."""
+        self._store.close()
+
+
+@contextlib.contextmanager
+def open_stopped(path: Path | str) -> Iterator[StoppedNode]:
+    """Load the state of a stopped node. The node cannot start until the block ends.
+
+    Blocks for as long as the node would take to start. Raises RecoveryError."""
+    fs = ReadOnlyFileSystem()
+    with _explained(path):
+        directory = DataDirectory.inspect(str(path), fs)
+    with contextlib.closing(directory):
+        with _explained(path), building():
+            node = _load(directory, fs)
+        try:
+            yield node
+        finally:
+            node.close_values()
+
+
+@contextlib.contextmanager
+def _explained(path: Path | str) -> Iterator[None]:
+    try:
+        yield
+    except StorageDamagedError as error:
+        raise RecoveryError(
+            f"{error.path} is damaged: {error.what}; use another node's data directory, or a backup"
+        ) from error
+    except StorageError as error:
+        raise RecoveryError(str(error)) from error
+    except (CodecError, SnapshotFormatError) as error:
+        raise RecoveryError(f"the state in {path} cannot be loaded: {error}") from error
+
+
+def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
+    vote = VoteFile(fs, directory.vote_path, must_exist=True).load() or Vote(0)
+    stopped_at = CleanStop(fs, directory.clean_stop_path).read()
+    wal = recover(fs, directory.wal_directory, stopped_at)
+    if not wal.segments:
+        raise StorageDamagedError(directory.wal_directory, -1, "the log is missing")
+    store = SnapshotStore(fs, directory.snapshot_directory)
+    meta = store.latest()
+    log = recover_log(
+        directory.wal_directory, wal.entries, (meta.index, meta.term) if meta else None
+    )
+    later = [entry for entry in log.entries if entry[1] > log.commit_index]
+    if meta is None and not later:
+        raise RecoveryError(
+            f"{directory.path} has no state: its node never received any; use another node's data "
+            "directory, or a backup"
+        )
+    machine = Machine.from_rows(decode_snapshot(store.read_chunks(meta))) if meta else Machine()
+    values: dict[bytes, bytes] = {}
+    runs = Capture(Machine().state, HeldValues(Values()))
+    runs.skip_to(machine.state)
+    for command, _, _ in later:
+        if command.startswith(REGULAR):
+            applied = machine.apply(to_batch(command[1:]))
+            values.update((ref.key, stored) for ref, stored in applied.values)
+            runs.entry_applied(applied.events)
+            runs.queued_bytes = 0  # the log's size is the bound here
+    _, index, term = log.entries[-1]
+    return StoppedNode(
+        Path(directory.path),
+        directory.identity.cluster_id,
+        directory.identity.node_id,
+        machine,
+        index,
+        term,
+        _voters(vote, meta, later),
+        was_voting=vote.join_state.standing is Standing.VOTES,
+        logged_runs=runs,
+        _store=SqliteStore(directory.value_directory, read_only=True),
+        _logged_values=values,
+    )
+
+
+def _voters(vote: Vote, snapshot: SnapshotMeta | None, later: list[Entry]) -> tuple[str, ...]:
+    changes = [command[1:] for command, _, _ in later if command.startswith(MEMBERS)]
+    encoded = changes[-1] if changes else snapshot.members if snapshot else b""
+    if not encoded:
+        return tuple(node_id for node_id, _ in vote.join_state.founders)
+    return tuple(member.node_id for member in decode_members(encoded) if not member.learner)

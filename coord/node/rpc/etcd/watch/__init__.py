@@ -1,0 +1,1 @@
+"""etcdserverpb.Watch, on top of `coord.node.runtime.key_watches`."""

@@ -1,0 +1,67 @@
+"""Searches of the tasks in the state, newest first: see coord.v1.TaskSearch."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from coord.core.base.paging import STEP_ROWS, Step, page_limit
+from coord.core.tasks.causes import error_text
+from coord.core.tasks.parking import parked_reason
+from coord.core.tasks.queries import task_info as info_of
+from coord.core.tasks.queries import task_step
+from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.states import TaskState
+from coord.node.rpc.paging import page_of
+from coord.node.rpc.services.context import Backend
+from coord.node.rpc.services.tasks.messages import task_info
+from coord.node.rpc.value_reads import ValueReader
+from coord.pb import task_pb2 as pb
+
+MAX_STEPS: Final = 25
+"""A request gives up after this many steps, each of which examines at most STEP_ROWS tasks."""
+
+
+async def search_tasks(
+    backend: Backend,
+    request: pb.ListTasksRequest,
+    states: Collection[TaskState],
+    namespace: str,
+    reader: ValueReader,
+) -> pb.ListTasksResponse:
+    """Return one page of a search."""
+    search, error = request.search, request.search.error.casefold()
+    kind, labels, since_ms = search.type, set(search.labels.items()), search.since_unix_ms
+    parked = search.parked
+    is_selective = bool(kind or labels or error or since_ms or parked)
+    steps, gave_up_at = 0, 0
+
+    def matches(task: Task) -> bool:
+        return (
+            (not kind or task.type == kind)
+            and task.submitted_wall_ms >= since_ms
+            and (not parked or bool(parked_reason(task)))
+            and (not labels or labels.issubset(task.labels))
+            and (not error or error in error_text(task).casefold())
+        )
+
+    def step(count: int, before: int) -> Step:
+        nonlocal steps, gave_up_at
+        state, rows = backend.state, STEP_ROWS if is_selective else count
+        seen = task_step(state, request.queue, states, rows, before, namespace, reverse=True)
+        found = tuple([serial for serial in seen.found if matches(state.tasks[serial])])
+        if len(found) > count:
+            return Step(found[:count], found[count - 1], False)
+        steps += 1
+        gave_up_at = seen.after if steps >= MAX_STEPS and not seen.done else 0
+        return Step(found, seen.after, seen.done or bool(gave_up_at))
+
+    def show(serial: int) -> pb.TaskInfo:
+        info = info_of(backend.state, backend.state.tasks[serial], backend.clock.now_ms())
+        return task_info(info._replace(result=b""), reader, omit_payload=True)
+
+    before = serial_of(request.after_task_id) or backend.state.revision + 1
+    page = await page_of(step, show, page_limit(backend.state.limits, request.limit), before)
+    last = page.items[-1].create_revision if page.more else gave_up_at
+    next_id = task_id_of(last) if last else ""
+    return pb.ListTasksResponse(tasks=page.items, more=bool(last), next_task_id=next_id)

@@ -1,0 +1,139 @@
+"""The leader's search for idle journals, which it seals (`coord.core.journal.sealing`).
+
+A pass walks the unsealed journals in slices, with at most one command in flight. Nothing about it
+is replicated: a new leader starts its own pass. An idle cluster with nothing to seal sets no timer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any, Final
+
+from coord.core.base.request import Event
+from coord.core.domains import cost_us
+from coord.core.journal.queries import journal_of
+from coord.core.journal.sealing import (
+    ENTRIES_AT_ONCE,
+    SEALING_LEVEL,
+    SealJournals,
+    next_unsealed,
+    sealable_entries,
+)
+from coord.core.state import State
+from coord.node.codec.tasks.journal import JournalKind
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.errors import CallError
+from coord.node.runtime.parts import Leadership, Part
+from coord.node.runtime.proposer import Proposer
+from coord.node.runtime.scheduler import Outcome, Timer, Timers
+from coord.pb.journal_pb2 import SealJournalsRequest
+from coord.replication.port import ReplicationError
+
+SEAL_AFTER_MS: Final = 60_000
+_PASSES_PER_DELAY: Final = 4
+_PAUSE_S: Final = 0.01  # between slices
+
+
+class Sealer(Part):
+    """Seals the journals of unclaimed tasks whose state has not changed for `after_ms`, as long as
+    the disks have space. An `after_ms` of 0 disables it."""
+
+    def __init__(
+        self,
+        state: Callable[[], State],
+        clock: ClusterClock,
+        proposer: Proposer[Any],
+        timers: Timers,
+        after_ms: int,
+        has_space: Callable[[], bool],
+    ) -> None:
+        self._state = state
+        self._clock = clock
+        self._proposer = proposer
+        self._timers = timers
+        self._after_ms = after_ms
+        self._has_space = has_space
+        self._is_active = False
+        self._wants_pass = False
+        self._timer: Timer | None = None  # stays set until the end of its pass
+
+    def on_applied(self, events: Iterable[Event]) -> None:
+        self._wants_pass = True
+        if self._is_active and self._timer is None:
+            self._plan_pass()
+
+    def on_leader_change(self, leadership: Leadership) -> None:
+        self._stop()
+        self._is_active = leadership.is_leader and self._after_ms > 0
+        self.on_applied(())
+
+    def end_waits(self, error: Exception) -> None:
+        self._stop()
+
+    def _stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._is_active, self._timer = False, None
+
+    def _plan_pass(self) -> None:
+        self._timer = None
+        if self._wants_pass:
+            self._schedule(self._after_ms / 1000 / _PASSES_PER_DELAY, 0)
+
+    def _schedule(self, delay_s: float, after: int) -> None:
+        due_s = self._timers.time() + delay_s
+        self._timer = self._timers.call_at(due_s, partial(self._run_slice, after))
+
+    def _run_slice(self, after: int) -> None:
+        state = self._state()
+        if not after:
+            self._wants_pass = False
+        if state.level < SEALING_LEVEL or state.ctx.on_hold:
+            self._plan_pass()
+            return
+        serials, after = self._find_idle(state, after)
+        if not serials:
+            self._continue(after)
+        elif self._has_space():
+            self._propose(SealJournals(tuple(serials)), after)
+        else:
+            self._plan_pass()
+
+    def _find_idle(self, state: State, serial: int) -> tuple[list[int], int]:
+        """Return the next idle journals, and the last serial examined, which is 0 at the end."""
+        tables, idle_since_ms = journal_of(state), self._clock.now_ms() - self._after_ms
+        found, left = [], ENTRIES_AT_ONCE
+        while left > 0 and (serial := next_unsealed(tables, serial)):
+            length = sealable_entries(tables, serial)
+            left -= 1
+            if not length or (task := state.tasks[serial]).lease is not None:
+                continue
+            if task.since_ms > idle_since_ms:
+                self._wants_pass = True
+            else:
+                found.append(serial)
+                left -= length
+        return found, serial
+
+    def _propose(self, command: SealJournals, after: int) -> None:
+        self._wants_pass = True  # in case the command fails
+        raw = SealJournalsRequest(serials=command.serials).SerializeToString()
+        cost = cost_us(self._state(), command, len(raw))
+        try:
+            outcome = self._proposer.submit(JournalKind.SEAL_JOURNALS, raw, command, cost_us=cost)
+        except (CallError, ReplicationError):
+            self._plan_pass()
+        else:
+            outcome.add_done_callback(partial(self._ended, self._timer, after))
+
+    def _ended(self, timer: Timer | None, after: int, outcome: Outcome[Any]) -> None:
+        has_failed = outcome.cancelled() or outcome.exception() is not None
+        if timer is self._timer:  # otherwise the leadership has changed
+            self._continue(0 if has_failed else after)
+
+    def _continue(self, after: int) -> None:
+        if after:
+            self._schedule(_PAUSE_S, after)
+        else:
+            self._plan_pass()

@@ -1,1 +1,0 @@
-"""etcdserverpb.Watch, on top of `coord.runtime.key_watches`."""

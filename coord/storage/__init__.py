@@ -1,0 +1,1 @@
+"""What is kept on disk: the write-ahead log, large values and backup files."""

@@ -1,0 +1,83 @@
+"""The scheduled backups of one cluster in a destination. All methods block.
+
+A file belongs to the series only if its name has the series' random ID. So manual backups, other
+clusters and restored copies of this cluster can share the destination."""
+
+from __future__ import annotations
+
+import re
+
+from coord.storage.backup.destination import Destination
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.errors import BackupError, DamagedBackupError
+from coord.storage.backup.format import BackupReader
+from coord.storage.backup.manifest import Manifest
+from coord.storage.backup.saving import file_name
+
+
+class Series:
+    """The files of a series. Methods raise BackupError."""
+
+    def __init__(self, destination: Destination, cluster_id: str, series_id: str) -> None:
+        self._destination = destination
+        self._cluster_id = cluster_id
+        self._tag = f"scheduled-{series_id}"
+        before, _, after = self.name_of(0).rpartition("19700101T000000Z")
+        self._names = re.compile(re.escape(before) + r"\d{8}T\d{6}Z" + re.escape(after))
+        self._with_history: set[str] = set()  # among the files that were read back
+
+    def name_of(self, slot_unix_ms: int) -> str:
+        """Return the name of a slot's backup, which is the same whichever node takes it."""
+        return file_name(self._cluster_id, slot_unix_ms, self._tag)
+
+    def names(self) -> list[str]:
+        """Return the files of this series, oldest first."""
+        files = self._destination.files()
+        return sorted(file.name for file in files if self._names.fullmatch(file.name))
+
+    def read_back(self, name: str, key: BackupKey | None) -> Manifest:
+        """Check all checksums of a stored file and return its manifest. Deletes a damaged file, so
+        that retention does not count it."""
+        try:
+            with self._destination.reading(name) as read:
+                reader = BackupReader(read, self._destination.path(name), key)
+                has_history = sum(1 for _ in reader.history()) > 0
+                reader.finish()
+        except DamagedBackupError:
+            self._destination.delete(name)
+            raise
+        if has_history:
+            self._with_history.add(name)
+        return reader.manifest
+
+    def discard_unfinished(self, up_to: str) -> None:
+        """Remove what crashed nodes left of this slot and earlier ones."""
+        self._destination.discard_unfinished(
+            lambda name: self._names.fullmatch(name) is not None and name <= up_to
+        )
+
+    def prune(
+        self, good: str, keep: int, key: BackupKey | None = None, *, history: bool = False
+    ) -> list[str]:
+        """Keep the file `good`, which was read back, and the newest `keep` - 1 before it. Delete
+        the older ones and return their names. If `history` is wanted but `good` lacks it, the
+        newest of these that has a run history stays too."""
+        older = [name for name in self.names() if name < good]
+        pruned = older[: max(0, len(older) - (keep - 1))]
+        if history and good not in self._with_history:
+            pruned = self._except_last_history(pruned, key)
+        for name in pruned:
+            self._destination.delete(name)
+        return pruned
+
+    def _except_last_history(self, names: list[str], key: BackupKey | None) -> list[str]:
+        rest = list(names)
+        for name in reversed(names):
+            try:
+                self.read_back(name, key)
+            except BackupError:  # deleted as damaged, or of unknown content, as with an earlier key
+                rest.remove(name)
+            if name in self._with_history:
+                rest.remove(name)
+                break
+        return rest
