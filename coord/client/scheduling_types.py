@@ -195,6 +195,7 @@ class QueueStats:
     slots: int  # total across all workers
     wanted_slots: int  # tasks that would run concurrently with enough workers
     wanted_workers: int
+    only_parked: bool = False  # only parked tasks could run, which want one slot in all
 
 
 @dataclass(frozen=True, slots=True)

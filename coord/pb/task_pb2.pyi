@@ -858,7 +858,7 @@ class QueueStatsRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ...) -> None: ...
 
 class QueueStatsResponse(_message.Message):
-    __slots__ = ("header", "queue", "ready", "running", "backlog_age_ms", "started", "start_p50_ms", "start_p99_ms", "window_ms", "workers", "slots", "wanted_slots", "wanted_workers")
+    __slots__ = ("header", "queue", "ready", "running", "backlog_age_ms", "started", "start_p50_ms", "start_p99_ms", "window_ms", "workers", "slots", "wanted_slots", "wanted_workers", "only_parked")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -872,6 +872,7 @@ class QueueStatsResponse(_message.Message):
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     WANTED_SLOTS_FIELD_NUMBER: _ClassVar[int]
     WANTED_WORKERS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_PARKED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     queue: str
     ready: int
@@ -885,7 +886,8 @@ class QueueStatsResponse(_message.Message):
     slots: int
     wanted_slots: int
     wanted_workers: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queue: _Optional[str] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., backlog_age_ms: _Optional[int] = ..., started: _Optional[int] = ..., start_p50_ms: _Optional[int] = ..., start_p99_ms: _Optional[int] = ..., window_ms: _Optional[int] = ..., workers: _Optional[int] = ..., slots: _Optional[int] = ..., wanted_slots: _Optional[int] = ..., wanted_workers: _Optional[int] = ...) -> None: ...
+    only_parked: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queue: _Optional[str] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., backlog_age_ms: _Optional[int] = ..., started: _Optional[int] = ..., start_p50_ms: _Optional[int] = ..., start_p99_ms: _Optional[int] = ..., window_ms: _Optional[int] = ..., workers: _Optional[int] = ..., slots: _Optional[int] = ..., wanted_slots: _Optional[int] = ..., wanted_workers: _Optional[int] = ..., only_parked: bool = ...) -> None: ...
 
 class PauseQueueRequest(_message.Message):
     __slots__ = ("header", "queue", "paused")

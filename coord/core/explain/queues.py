@@ -6,9 +6,12 @@ from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE, end_of
 from coord.core.base.refusal import Rejected
 from coord.core.explain.blockers import blocked_count, workers_of
+from coord.core.scheduling.admission import limits_room
+from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.errors import queue_not_found
 from coord.core.tasks.extensions import queue_scope
+from coord.core.tasks.parking import rejected_classes
 from coord.core.tasks.queues.indexes import WINDOW_MS, quantile_ms
 from coord.core.tasks.queues.quota import full_by, kept_tasks
 from coord.core.tasks.queues.records import Queue
@@ -132,6 +135,7 @@ class QueueStats(NamedTuple):
     slots: int
     wanted_slots: int
     wanted_workers: int
+    only_parked: bool
 
 
 def queue_stats(
@@ -152,9 +156,14 @@ def queue_stats(
     workers = workers_of(state, queue.name)
     slots = automatic_slots + sum([state.sessions[one].slots for one in workers])
     ready, running = len(queue.ready), len(queue.claimed)
-    wanted = running
+    wanted, only_parked = running, False
     if not queue.paused and not state.ctx.on_hold:
-        wanted += ready - (blocked_count(state, queue, now_ms) or 0)
+        parked, untried = _parked_counts(state, queue, now_ms)
+        wanted += ready - (blocked_count(state, queue, now_ms) or 0) - parked
+        # New workers may reject them too, so the demand grows only while tasks run.
+        wanted += min(untried, running)
+        if parked and not wanted:  # without any worker, a corrected deploy would never try them
+            wanted, only_parked = 1, True
     return QueueStats(
         queue=name,
         ready=ready,
@@ -168,4 +177,22 @@ def queue_stats(
         slots=slots,
         wanted_slots=wanted,
         wanted_workers=-(-wanted * max(1, len(workers)) // max(1, slots)),
+        only_parked=only_parked,
     )
+
+
+def _parked_counts(state: State, queue: Queue, now_ms: int) -> tuple[int, int]:
+    """Return how many parked tasks no key or limit blocks, and how many of those were rejected only
+    by workers that have left."""
+    tables, parked, untried = state.task_tables.scheduling, 0, 0
+    for one in rejected_classes(queue):
+        demands = one.key[1]
+        assert demands is not None
+        assert demands.rejections is not None
+        allowed = limits_room(tables, queue.name[0], demands, moment(state, now_ms))
+        count = min(queue.ready.takeable_in(one), allowed)
+        parked += count
+        rejecting = (demands.rejections.newest, *demands.rejections.sessions)
+        if not any(session_id in tables.workers for session_id in rejecting):
+            untried += count
+    return parked, untried

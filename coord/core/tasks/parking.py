@@ -46,18 +46,19 @@ def is_kept_from_workers(task: Task) -> bool:
 
 def parked_count(queue: Queue) -> int:
     """Return how many ready tasks of a queue some worker has rejected."""
-    ready = queue.ready
-    return sum([ready.takeable_in(one) + ready.blocked_in(one) for one in _rejected(queue)])
+    ready, classes = queue.ready, rejected_classes(queue)
+    return sum([ready.takeable_in(one) + ready.blocked_in(one) for one in classes])
 
 
 def parked_keys(tables: TaskTables, queue: Queue) -> int:
     """Return how many ordered keys those tasks hold. Only the first lanes are examined."""
-    lanes = chain.from_iterable([one.lanes.values() for one in _rejected(queue)])
+    lanes = chain.from_iterable([one.lanes.values() for one in rejected_classes(queue)])
     first = [serial_of_rank(lane.ranks.first()) for lane in islice(lanes, _MAX_LANES_SEEN)]
     return sum([is_ordered(tables.tasks[serial]) for serial in first])
 
 
-def _rejected(queue: Queue) -> Iterator[SchedulingClass]:
+def rejected_classes(queue: Queue) -> Iterator[SchedulingClass]:
+    """Yield the classes of a queue's ready tasks that some worker has rejected."""
     for one in queue.ready.special.values():
         demands = one.key[1]
         if demands is not None and demands.rejections is not None:

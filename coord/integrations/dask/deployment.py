@@ -22,7 +22,7 @@ from coord.client.transport.access import reach
 from coord.common.durations import Duration, to_ms
 from coord.integrations.dask.bundle import DeployError, pack
 from coord.integrations.dask.plugin import WORKER_LABEL, AgentPlugin, status_of
-from coord.integrations.dask.scaling import Demand, SlotAdaptive
+from coord.integrations.dask.scaling import Demand, QueueDemand, SlotAdaptive
 from coord.security.credentials import SECRET_VARIABLES, Given, text_of
 
 _DEPLOYMENT_LABEL: Final = "dask/deployment"
@@ -121,7 +121,7 @@ class Deployment:
         self._dask = dask
         self._client = client
         self._name = name
-        self._queues = queues
+        self._queues = {queue: QueueDemand() for queue in queues}
         self._slots = slots
         self._subscribes = subscribes
         self._id = secrets.token_hex(8)
@@ -219,8 +219,8 @@ class Deployment:
     def _demand(self) -> Demand:
         # Only a running worker declares schedules and agents, and dispatches topic messages.
         least = int(self._subscribes or not self._has_had_worker)
-        wanted = 0
-        for queue in self._queues:
+        wanted, workers = 0, self.workers()
+        for queue, demand in self._queues.items():
             with contextlib.suppress(NotFoundError):
-                wanted += self._client.queues.stats(queue).wanted_slots
-        return Demand(max(wanted, least), self.workers(), self._slots)
+                wanted += demand.update(self._client.queues.stats(queue), workers)
+        return Demand(max(wanted, least), workers, self._slots)

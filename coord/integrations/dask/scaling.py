@@ -12,10 +12,27 @@ from typing import Any, Final, NamedTuple
 from distributed import Adaptive, Client
 
 from agentnode.worker.load.tuner import MAX_AUTO_SLOTS
-from coord.client import WorkerInfo
+from coord.client import QueueStats, WorkerInfo
 from coord.integrations.dask.plugin import WORKER_LABEL, retire
 
 _LOST_JOB_S: Final = 60.0  # long enough for a job to restart all of its workers
+_IDLE_POLLS: Final = 5  # after which a worker has tried all parked tasks
+
+
+class QueueDemand:
+    """The slots that one deployment wants for one queue. Its code never changes, so it keeps no
+    worker for parked tasks that an idle one has not taken."""
+
+    def __init__(self) -> None:
+        self._idle_polls = 0
+
+    def update(self, stats: QueueStats, workers: Sequence[WorkerInfo]) -> int:
+        """Take the result of a poll, and return the wanted slots."""
+        if not stats.only_parked:
+            self._idle_polls = 0
+        elif any(not one.busy and not one.draining for one in workers):
+            self._idle_polls += 1
+        return stats.wanted_slots if self._idle_polls < _IDLE_POLLS else 0
 
 
 class Demand(NamedTuple):

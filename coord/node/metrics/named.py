@@ -108,7 +108,7 @@ QUEUES: Final = Group(
         ),
         Column(
             "coord_queue_wanted_slots",
-            "Running tasks plus ready tasks that no pause, limit or concurrency key holds back.",
+            "Running tasks plus ready tasks that more workers could start.",
         ),
         Column("coord_queue_workers", "Workers that serve the queue."),
         Column("coord_queue_slots", "The slots of those workers."),

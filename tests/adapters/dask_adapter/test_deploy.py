@@ -27,10 +27,11 @@ needs_extra("dask")
 import dask.config
 import distributed
 
+from agentnode import Agent
 from coord.client import Client, ResourceInfo, WorkerInfo, WorkerLoad
 from coord.integrations.dask import DeployError, deploy
 from coord.integrations.dask.bundle import pack
-from coord.integrations.dask.scaling import Demand, SlotAdaptive
+from coord.integrations.dask.scaling import Demand, QueueDemand, SlotAdaptive
 from coord.localcluster import LocalCluster
 from coord.localcluster.ports import free_base_port
 from coord.security.credentials import Credentials
@@ -193,6 +194,44 @@ async def test_it_scales_from_zero_and_drains_before_it_scales_down(tmp_path: Pa
             assert len(site.starts(number)) == 1
         await eventually(lambda: not cluster.workers)
         await site.start(6)
+
+
+@pytest.mark.long
+async def test_a_parked_run_keeps_no_worker_and_the_next_deploy_continues_it(
+    tmp_path: Path,
+) -> None:
+    agent, app = Agent(queue="q"), tmp_path / "app.py"
+    source = "from agentnode import Agent\nagent = Agent(queue='q')\n@agent.task()\n"
+
+    @agent.task()
+    def echo(text: str) -> str:
+        return text
+
+    async with (
+        local_node() as node,
+        Client(node.address) as client,
+        agent.connect(client),
+        on_dask(tmp_path, client, n_workers=1) as site,
+    ):
+        handle = await echo.submit("hi")
+        app.write_text(source + "def echo(text: int): return text")
+        await asyncio.to_thread((await site.deploy()).adapt, maximum=3, idle_ms=0)
+        await eventually(lambda: not site.dask.cluster.workers, 120)
+        assert (await handle.info()).parked
+        app.write_text(source + "def echo(text: str): return text")
+        await site.deploy()
+        assert await handle.result(timeout_ms=120_000) == "hi"
+
+
+def test_parked_runs_want_a_slot_until_an_idle_worker_has_left_them() -> None:
+    demand = QueueDemand()
+
+    def settled(workers: list[WorkerInfo], only_parked: bool = True) -> int:
+        stats = SimpleNamespace(wanted_slots=1, only_parked=only_parked)
+        return [demand.update(stats, workers) for _ in range(10)][-1]
+
+    assert [settled(one) for one in ([], [FULL], [IDLE], [])] == [1, 1, 0, 0]
+    assert settled([IDLE], only_parked=False) == settled([]) == 1
 
 
 @pytest.mark.long

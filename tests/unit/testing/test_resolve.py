@@ -49,6 +49,28 @@ async def parked(client):
     return [one.task_id for one in (await client.tasks.search(parked=True)).tasks]
 
 
+async def test_parked_runs_want_one_slot_until_new_workers_continue_them(cluster):
+    async def wanted():
+        stats = await cluster.client.queues.stats("q")
+        return stats.wanted_slots, stats.only_parked
+
+    async with worker() as broken:
+        for _ in range(7):
+            await broken.tasks.submit("q")
+            await reject(broken, await claim(broken))
+        assert await wanted() == (1, True)
+        others = [await broken.tasks.submit("q") for _ in range(2)]
+        await claim(broken)
+        assert await wanted() == (2, False)
+        for one in others:
+            await broken.tasks.cancel(one.task_id)
+    assert await wanted() == (1, True)
+    async with worker() as corrected:
+        for slots in 2, 4, 6, 7:
+            await claim(corrected)
+            assert await wanted() == (slots, False)
+
+
 async def test_each_worker_tries_a_parked_run_once(cluster, client):
     first = await parked_run(client, max_attempts=1, schedule_to_start_timeout_ms=1_000)
     async with worker() as newer:
