@@ -11,7 +11,7 @@ import pydantic
 
 from agentnode.base.declarations import Declaration
 from agentnode.sdk.key_paths import KeyPath, list_depth
-from agentnode.sdk.keys import ArgumentKey
+from agentnode.sdk.keys import ArgumentKey, is_debounce_key
 from agentnode.sdk.options import HEDGE, spec_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client.tasks.convert import spec_message
@@ -35,7 +35,7 @@ def declaration_of(signature: TaskSignature, options: Mapping[str, Any]) -> Decl
         if not isinstance(source, ArgumentKey) and not callable(source):
             continue
         try:
-            path = KeyPath(signature, option, source)
+            path = KeyPath(signature, option, source, debounces=is_debounce_key(option, options))
         except TypeError as error:
             problems[option], placeholder = str(error), ""
         else:

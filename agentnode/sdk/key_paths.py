@@ -33,11 +33,14 @@ class KeyPath:
     """The `message` for one option. `is_validated` means that the function may see another value
     than the JSON has. Raises TypeError if only Python code can compute the option."""
 
-    def __init__(self, signature: TaskSignature, option: str, source: Key) -> None:
+    def __init__(
+        self, signature: TaskSignature, option: str, source: Key, *, debounces: bool = False
+    ) -> None:
         if not isinstance(source, ArgumentKey):
             raise TypeError('the cluster cannot call a function: use key("argument")')
         self.message = pb.ArgumentOption(option=option)
         self.is_validated = False
+        self._debounces = debounces
         steps = source.path.split(".")
         default = signature.parameters[signature.names.index(steps[0])].default
         annotation = signature.annotation(steps[0])
@@ -105,7 +108,7 @@ class KeyPath:
     def _text(self, source: ArgumentKey, arguments: Mapping[str, Any]) -> str:
         if self.message.option == "delay_ms":
             return str(checked_delay_ms(value_of(source, arguments)))
-        return key_of(source, arguments)
+        return key_of(source, arguments, debounces=self._debounces)
 
 
 def _defaults(field: Any) -> list[Any]:

@@ -53,7 +53,7 @@ def checked_key(source: object, names: Sequence[str]) -> Key | Placeholder:
     return source
 
 
-def key_of(source: Key | str, arguments: Mapping[str, Any]) -> str:
+def key_of(source: Key | str, arguments: Mapping[str, Any], *, debounces: bool = False) -> str:
     """Return the key of a task with these arguments; "" means none. Raises TypeError for a value
     that is no key."""
     if isinstance(source, str):
@@ -64,7 +64,17 @@ def key_of(source: Key | str, arguments: Mapping[str, Any]) -> str:
     if isinstance(value, bool) or not isinstance(value, str | int | UUID):
         kind = type(value).__name__
         raise TypeError(f"{_shown(source)} is a {kind}, but a key must be a string or an integer")
+    if debounces and value == "":
+        raise TypeError(
+            f"{_shown(source)} is an empty string, which cannot be a debounce key: pass a value, or"
+            " None to run the task without debounce"
+        )
     return str(value)
+
+
+def is_debounce_key(option: str, options: Mapping[str, Any]) -> bool:
+    """Return whether an option identifies the bursts of a task with these resolved options."""
+    return option == "concurrency_key" and bool(options.get("debounce_ms"))
 
 
 def value_of(source: Key, arguments: Mapping[str, Any]) -> Any:

@@ -16,7 +16,7 @@ import pydantic
 from agentnode.base.durations import Duration, Share, to_ms
 from agentnode.errors import check_retry_ms
 from agentnode.replay.output import CHAT_LABEL
-from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
+from agentnode.sdk.keys import ArgumentKey, Key, checked_key, is_debounce_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
 from coord.client.tasks.needs import strategy_of
@@ -139,7 +139,8 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
             f" ctx.start, or use options({HEDGE}=0)"
         )
     found: dict[str, Any] = {
-        name: key_of(options[name], arguments) for name in _KEYS & options.keys()
+        name: key_of(options[name], arguments, debounces=is_debounce_key(name, options))
+        for name in _KEYS & options.keys()
     }
     if isinstance(options.get("delay_ms"), _FROM_DATA):
         found["delay_ms"] = checked_delay_ms(value_of(options["delay_ms"], arguments))

@@ -52,11 +52,13 @@ async def call_latest(client: Client, task_id: str, send: Callable[[str], Awaita
 
 
 async def cancel_latest(client: Client, task_id: str, reason: str) -> TaskState:
-    """Cancel a task or its successor. The read comes last, or a submit could get in between."""
+    """Cancel a task or its successor. The refusal names that, so this needs no right to read."""
     while True:
-        state = await client.tasks.cancel(task_id, reason)
-        if not (task_id := await successor(client, task_id)):
-            return state
+        try:
+            return await client.tasks.cancel(task_id, reason)
+        except FailedPreconditionError as error:
+            if not (task_id := error.metadata.get("merged_into", "")):
+                raise
 
 
 async def stream_latest(

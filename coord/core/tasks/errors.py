@@ -65,7 +65,17 @@ def lost_hedge(task: Task, winner: int) -> Rejected:
     return refuse(Reason.TASK_FINISHED, *values)
 
 
+def task_replaced(task: Task, successor: str) -> Rejected:
+    values = (("merged_into", successor), ("state", task.state.name), ("task_id", task.task_id))
+    return refuse(Reason.TASK_FINISHED, *values)
+
+
 def _task_finished(values: Values) -> str:
+    if "merged_into" in values:
+        return (
+            f"a later submit has replaced the debounced task {values['task_id']}: cancel task "
+            f"{values['merged_into']} instead"
+        )
     if "winner" in values:
         return (
             f"task {values['task_id']} cannot be retried, because it belongs to the losing copy of "

@@ -188,6 +188,37 @@ async def test_each_user_has_its_own_bursts():
         assert await gather(*map(index.handle, ids)) == [2, 3, 2, 3]
 
 
+async def test_cancelling_a_replaced_task_needs_no_right_to_read():
+    async with LocalCluster(roles=["worker"]) as cluster:
+        (agent, index, _), auth = program(cluster), cluster.client.auth
+        await auth.put_role("narrow", ["submit queue:default"])
+        await auth.put_user("ann", ["narrow"])
+        token = (await auth.create_token("ann")).text
+        async with Client(token=token) as client, agent.connect(client):
+            first, *_, replaced, last = [await index.submit("a", edit) for edit in range(20)]
+            with pytest.raises(CoordError, match=f"cancel task {last.task_id} instead"):
+                await client.tasks.cancel(replaced.task_id)
+            assert [await first.cancel(), await first.cancel()] == [TaskState.CANCELLED] * 2
+        assert {one.state for one in await cluster.client.tasks.list()} == {TaskState.CANCELLED}
+
+
+@pytest.mark.parametrize("arguments", [{"doc": "", "edit": 1}, {"edit": 1}])
+async def test_an_empty_key_is_refused(cluster, arguments):
+    agent = Agent()
+
+    @agent.task(debounce=RULE)
+    async def index(edit: int, doc: str = "") -> int:
+        return edit
+
+    cluster.work(agent)
+    await cluster.advance(0.1)
+    with pytest.raises(TypeError, match="cannot be a debounce key"):
+        await index.submit(**arguments)
+    with pytest.raises(InvalidArgumentError, match="not a debounce key"):
+        await cluster.client.tasks.submit("default", json.dumps(arguments).encode(), type="index")
+    assert await (await index.options(debounce_ms=0).submit(**arguments)).result() == 1
+
+
 async def test_a_handle_controls_its_successor_and_no_signal_is_lost(cluster):
     agent = Agent()
 

@@ -29,13 +29,14 @@ from coord.core.tasks.commands.shared import (
 )
 from coord.core.tasks.declared.options import declared_cost
 from coord.core.tasks.declared.records import PayloadReading
-from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found
+from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found, task_replaced
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedAck
 from coord.core.tasks.lifecycle.admitting import Submitted, admit
 from coord.core.tasks.lifecycle.creation import (
     MAX_REPLACED,
 )
+from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.lifecycle.ending import cancel, unblock_key
 from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.lifecycle.inheriting import origin_of_child
@@ -301,7 +302,8 @@ def _cancel(ctx: Context, tables: TaskTables, command: CancelTask) -> Rejected |
     if task is None:
         return task_not_found(command.task_id)
     if task.state is CANCELLED:
-        return _changed(task)
+        successor = merged_into(tables, task)
+        return task_replaced(task, successor) if successor else _changed(task)
     if task.finished and not blocks_key(task):
         return task_finished(task)
     task = tables.tasks.edit(task.serial)

@@ -94,7 +94,9 @@ def _read(option: ArgumentOption, value: Any) -> str | None:
     if value is None:
         return ""
     # Integers were parsed as text.
-    if not isinstance(value, str) or validate_name("key", value, empty_allowed=True):
+    if not isinstance(value, str):
+        return None
+    if validate_name("key", value, empty_allowed=not option.debounces):
         return None
     return _canonical_uuid(value) if option.is_uuid else dict(option.spellings).get(value, value)
 

@@ -202,6 +202,8 @@ def _check_rights(ctx: Context, spec: TaskSpec) -> Rejected | None:
 def _unusable(declared: TaskType, one: ArgumentOption) -> Rejected:
     path = one.dotted
     kind = "a duration" if one.option == DELAY else "an integer or a short, printable string"
+    if one.debounces:
+        kind = "a debounce key (an integer, null, or a short, printable string that is not empty)"
     form = "that argument alone" if len(declared.binding.parameters) == 1 else "an object"
     return invalid(
         "payload",

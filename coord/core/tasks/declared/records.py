@@ -40,6 +40,7 @@ class ArgumentOption(NamedTuple):
     path: tuple[ArgumentStep, ...]
     is_uuid: bool = False
     spellings: tuple[tuple[str, str], ...] = ()
+    debounces: bool = False  # it is a debounce key, which may be null but not empty
 
     @property
     def dotted(self) -> str:

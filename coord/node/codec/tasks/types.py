@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.limits import LIMITS
+from coord.core.tasks.computed import CONCURRENCY
 from coord.core.tasks.declared.commands import DeclareTaskTypes, TypesDeclared
 from coord.core.tasks.declared.records import (
     TYPES_LEVEL,
@@ -35,17 +36,20 @@ def _declare(m: pb.DeclareTaskTypesRequest) -> DeclareTaskTypes:
 
 def _type_in(m: pb.TaskType) -> TaskType:
     parameters = [Parameter(p.name, p.required, p.keyword_only, p.list_depth) for p in m.parameters]
-    binding = Binding(tuple(parameters), tuple(map(_option_in, m.from_arguments)))
+    options = [_option_in(one, bool(m.options.debounce_ms)) for one in m.from_arguments]
+    binding = Binding(tuple(parameters), tuple(options))
     texts = m.rate_limit, m.description, m.payload_schema, m.result_schema
     return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *texts, m.unlisted)
 
 
-def _option_in(m: pb.ArgumentOption) -> ArgumentOption:
+def _option_in(m: pb.ArgumentOption, is_debounced: bool) -> ArgumentOption:
     path = [
         ArgumentStep(tuple(step.names), step.fallback if step.HasField("fallback") else None)
         for step in m.path
     ]
-    return ArgumentOption(m.option, tuple(path), m.is_uuid, tuple(sorted(m.spellings.items())))
+    spellings = tuple(sorted(m.spellings.items()))
+    debounces = is_debounced and m.option == CONCURRENCY
+    return ArgumentOption(m.option, tuple(path), m.is_uuid, spellings, debounces)
 
 
 def reading_in(m: pb.PayloadReading) -> PayloadReading:
@@ -67,7 +71,7 @@ def type_message(one: TaskType) -> pb.TaskType:
         parameters=[pb.TaskParameter(**each._asdict()) for each in one.binding.parameters],
         rate_limit=one.rate_limit,
     )
-    for option, path, is_uuid, spellings in one.binding.options:
+    for option, path, is_uuid, spellings, _ in one.binding.options:
         steps = [pb.ArgumentStep(**step._asdict()) for step in path]
         message.from_arguments.add(
             option=option, path=steps, is_uuid=is_uuid, spellings=dict(spellings)
