@@ -10,17 +10,25 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from agentnode.base.durations import days
+from agentnode.errors import PermanentError
 from agentnode.replay.output import is_in_chat
 from agentnode.replay.run import Run
 
 MARKER: Final = "$chat"
+_CHAT_LEVEL: Final = 9  # below it, children inherit no labels, so their output would be missing
 _RETENTION_MS: Final = days(14)
 
 _turns: Final[WeakSet[Run]] = WeakSet()
 
 
 def begin_turn(run: Run) -> None:
-    """Note that this task is the turn itself, and not a descendant."""
+    """Note that this task is the turn itself, and not a descendant. Raises PermanentError if the
+    cluster cannot run turns."""
+    if run.held.claim.feature_level < _CHAT_LEVEL:
+        raise PermanentError(
+            f"a chat task needs feature level {_CHAT_LEVEL}, and the cluster is below it: upgrade"
+            " every node, run `coord cluster level raise`, and retry the task"
+        )
     _turns.add(run)
 
 

@@ -57,7 +57,8 @@ async def test_an_impossible_pair_is_refused(origin, feature):
             refusal = trial.tasks[trial.runs[0].root].last_error
     except TypeError as error:  # from the decorator
         refusal = str(error)
-    assert any(word in refusal for word in ("hedge", "cache_ms", "concurrency key")), refusal
+    words = ("hedge", "cache_ms", "concurrency key", "a chat task")
+    assert any(word in refusal for word in words), refusal
 
 
 @pytest.mark.slow

@@ -47,6 +47,11 @@ async def leaks_a_child(original, ctx, function, *args):
 
 # For each law: a case, a function of the product, and its replacement, which gets the original.
 BUGS = {
+    "a_transcript_has_the_answers_in_order": (
+        "chat+crash",
+        "coord.integrations.chat.conversation._position",
+        lambda original, turn: turn.text,
+    ),
     "each_model_call_is_recorded_once": (
         "submit+budget+crash",
         "coord.core.tasks.attempts.spending.Spending.count_calls",
