@@ -10,9 +10,11 @@ import shutil
 import socket
 import sys
 import tempfile
+import time
 from pathlib import Path
 
-from examples.playground import playground
+from coord.client.sync import Client
+from examples.playground import Playground, playground
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -67,6 +69,7 @@ def serve(listener: socket.socket, url: str) -> int:
 
     with playground("examples.support.desk", "--slots", "20", agents=2) as place:
         place.cluster.start_web()
+        wait_for_task_types(place)
         dashboard = place.cluster.web_url or ""
         print(f"support desk  {url}\ndashboard     {dashboard}")
         print(
@@ -74,6 +77,16 @@ def serve(listener: socket.socket, url: str) -> int:
         )
         asyncio.run(web.server(web.create_app(dashboard)).serve([listener]))
     return 0
+
+
+def wait_for_task_types(place: Playground) -> None:
+    """A task that is submitted by name gets its options only once a worker has declared them."""
+    deadline = time.monotonic() + 120
+    with Client(use_session=False) as client:
+        while not client.queues.task_types("support"):
+            if not place.fleet.running or time.monotonic() > deadline:
+                sys.exit("no worker has started: `agentnode run examples.support.desk` shows why")
+            time.sleep(0.1)
 
 
 if __name__ == "__main__":

@@ -74,7 +74,7 @@ def test_from_the_most_expensive_conversation_to_the_affected_runs(
     def runs(query: str) -> list[str]:
         return get(f"/runs?{query}").texts("tbody a")
 
-    wait_for(lambda: "Start run" in get("/start?queue=support&type=reply").text)
+    assert "Start run" in get("/start?queue=support&type=reply").text
     run(guide.block("coord task submit --queue support"))
     wait_for(lambda: len(runs("state=suspended")) == 4 and bool(runs("type=reply&state=completed")))
     assert re.findall(r"\b(ann|bob|eve)\b", run(guide.block("coord cost"))) == ["ann", "bob", "eve"]
