@@ -17,6 +17,7 @@ from agentnode.replay.changes.dry_run import DryRun
 from agentnode.replay.changes.parking import Change
 from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
+from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.inputs.observed import begin_observed
 from agentnode.replay.scope import current_step
 from coord.client.journal_types import split_key
@@ -49,7 +50,7 @@ def records_inputs(ctx: BaseContext) -> bool:
     return ctx._run.journal.inputs.is_enabled
 
 
-def observe(ctx: BaseContext, name: str, describe: Describe) -> Callable[[Describe], None] | None:
+def observe(ctx: BaseContext, name: str, describe: Describe) -> EndCall | None:
     """See `begin_observed`. Only for a run that `records_inputs`."""
     return begin_observed(ctx._run, name, describe)
 

@@ -100,7 +100,7 @@ class History:
         self.begun_effects = [one for one in entries if one.state is JournalState.EFFECT_BEGUN]
         noted, late = _effects_with_notes(entries), _effects_that_ended_late(entries)
         for entry in entries:
-            if entry.hint == OBSERVED_HINT:
+            if entry.hint.startswith(OBSERVED_HINT):
                 self.observed_sizes.append(entry.outcome_bytes)
                 continue
             if entry.stored_key.endswith(_INHERITED):

@@ -17,6 +17,7 @@ OUTPUT_KEY: Final = f"output{HINT_MARK}output;"
 """Begins the stored keys of the entries with durable output: see `coord.v1.StoredOutput`."""
 
 OBSERVED_HINT: Final = "observed;"  # of a call that is recorded for readers, and never replayed
+OBSERVED_FAILURE_HINT: Final = f"{OBSERVED_HINT}failed;"  # its outcome is {"error": TEXT}
 UNOBSERVED_KEY: Final = f"signal not observed{HINT_MARK}unobserved;"
 """Followed by `TOKEN;NUMBER`, this key says that the handler has not seen the signal in that entry.
 A restart under the same fencing token makes the signal unread again."""

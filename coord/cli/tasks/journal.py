@@ -15,6 +15,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.views import moment
 from coord.client import JournalEntry, JournalState
 from coord.client.journal_types import (
+    OBSERVED_FAILURE_HINT,
     PARKED_KEY,
     discarded_as,
     is_discarded,
@@ -137,6 +138,8 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
     if entry.stored_key.startswith(PARKED_KEY):
         with contextlib.suppress(ValueError, LookupError, TypeError):
             return _words(entry), str(json.loads(entry.outcome)["reason"])
+    if entry.hint == OBSERVED_FAILURE_HINT:
+        return ("step", "failed"), bytes_cell(entry.outcome)
     if entry.hint.startswith("failed;"):
         with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
             return (entry.hint.split(";")[2], "failed"), summary_of(json.loads(entry.outcome))

@@ -91,7 +91,7 @@ class Cases:
 
     def _is_chosen(self, entry: JournalEntry) -> bool:
         is_call = entry.state <= JournalState.EFFECT_NOT_DONE and not is_discarded(entry)
-        is_note = entry.hint.partition(";")[0] and entry.hint != OBSERVED_HINT
+        is_note = entry.hint.partition(";")[0] and not entry.hint.startswith(OBSERVED_HINT)
         if not is_call or (is_note and not _is_failure(entry)):
             return False
         name = step_name(entry)
@@ -121,7 +121,7 @@ def _outcome(entry: JournalEntry) -> Case:
             return {"error": summary_of(json.loads(entry.outcome))}
         except (ValueError, LookupError, TypeError, AttributeError):
             return {"error": entry.hint.partition(";")[0]}
-    if entry.hint == OBSERVED_HINT and entry.outcome.startswith(b'{"error":'):
+    if entry.hint.startswith(OBSERVED_HINT) and entry.outcome.startswith(b'{"error":'):
         return _value("error", entry.outcome.partition(b":")[2][:-1])
     if entry.outcome[:1] == b"\0":  # the step has returned bytes
         return _binary("output", entry.outcome[1:])

@@ -135,7 +135,7 @@ def _is_discardable(entry: Entry | None) -> bool:
         entry is not None
         and entry.state in _DISCARDABLE
         and not entry.key.startswith((RESTART_KEY, _PARKED_KEY, _RESOLVED_KEY))
-        and not entry.key.endswith((FETCH, OBSERVED))
+        and not entry.key.endswith((FETCH, *OBSERVED))
         and not entry.signal.startswith(_DELIVERED_ONCE)
     )
 

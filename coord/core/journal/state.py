@@ -37,8 +37,9 @@ ENTRY_BYTES: Final = 500
 RESTART_KEY: Final = "restart\x1frestart;"  # of the first entry after a restart
 APPROVAL: Final = "$approval:"  # begins the signals of `coord.core.journal.approvals`
 FETCH: Final = "\x1ffetch;"  # ends the keys under which workers record fetches from topics
-OBSERVED: Final = "\x1fobserved;"  # likewise for calls that are recorded but never replayed
-_EXEMPT: Final = (FETCH, OBSERVED)
+# Likewise for calls that are recorded but never replayed.
+OBSERVED: Final = ("\x1fobserved;", "\x1fobserved;failed;")
+_EXEMPT: Final = (FETCH, *OBSERVED)
 _FETCHES_LEVEL: Final = 9
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 

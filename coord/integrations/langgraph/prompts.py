@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -10,7 +9,7 @@ from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import AIMessage, HumanMessage, SystemMessage, ToolMessage
 
 from agentnode import AsyncTaskContext
-from agentnode.handler.adapters import Describe, observe
+from agentnode.handler.adapters import EndCall, observe
 
 _ROLES: Final = {
     HumanMessage: "user",
@@ -24,7 +23,6 @@ _SETTINGS: Final = (
     *("tool_choice", "reasoning", "reasoning_effort", "thinking", "response_format"),
 )
 _OF_TOOLS: Final = ("type", "name", "description", "parameters", "input_schema")
-_MAX_ERROR_CHARS: Final = 2_000
 
 
 class PromptRecorder(BaseCallbackHandler):
@@ -34,7 +32,7 @@ class PromptRecorder(BaseCallbackHandler):
 
     def __init__(self, ctx: AsyncTaskContext) -> None:
         self._ctx = ctx
-        self._running: dict[object, Callable[[Describe], None] | None] = {}
+        self._running: dict[object, EndCall | None] = {}
 
     def on_chat_model_start(
         self, serialized: Any, messages: Any, *, run_id: object, **about: Any
@@ -50,7 +48,7 @@ class PromptRecorder(BaseCallbackHandler):
 
     def on_llm_error(self, error: BaseException, *, run_id: object, **_: Any) -> None:
         if end := self._running.pop(run_id, None):
-            end(lambda: {"error": f"{type(error).__name__}: {error}"[:_MAX_ERROR_CHARS]})
+            end(error)
 
 
 def _input(messages: list[Any], about: dict[str, Any]) -> dict[str, Any]:

@@ -18,6 +18,7 @@ from langgraph.types import interrupt
 from agentnode import Agent, Context
 from agentnode.replay.inputs import observed
 from coord.integrations.langgraph import run_graph
+from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
 from tests.support.inputs import inputs_of
 from tests.support.pages import Shell
@@ -100,6 +101,22 @@ async def test_a_retry_an_interrupt_and_the_export(tmp_path: Path) -> None:
     assert (failed["inputs"], failed["error"]) == ({"model": [HI]}, "OSError: try again")
     assert second["inputs"] == {"model": [HI, first["output"], {**HI, "content": "Yes"}]}
     assert second["output"] == {"role": "assistant", "content": "3 messages"}
+
+
+async def test_the_run_page_shows_which_model_call_has_failed() -> None:
+    agent = Agent(record_inputs=True)
+    task = agent.task()(handler_of(asking(Model(failures=1).with_fallbacks([Model()]))))
+    async with dashboard() as site:
+        site.cluster.work(agent)
+        handle = await task.submit()
+        await handle.result()
+        await site.cluster.advance(5)
+        page = await site.get("task", id=handle.task_id)
+        failed, answered = [one for one in page.all(".story .name") if one.text.startswith("model")]
+        assert (failed.texts(".bad"), answered.texts(".bad")) == (["failed"], [])
+        page = await site.get(str(failed.all("a")[0].attrs["href"]))
+    assert page.texts(".story h3") == ["Prompt", "Error"]
+    assert "OSError: try again" in page.text
 
 
 async def test_a_graph_continues_beyond_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:

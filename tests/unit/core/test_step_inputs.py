@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from coord.client.journal_types import HINT_MARK, OBSERVED_FAILURE_HINT, OBSERVED_HINT
 from coord.client.runs.inputs import MAX_STORED_BYTES
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.limits import LIMITS
@@ -17,7 +18,6 @@ from coord.core.journal.forking import ForkTask
 from coord.core.journal.inputs import NO_SPACE
 from coord.core.journal.queries import journal_of
 from coord.core.journal.sealing import SealJournals
-from coord.core.journal.state import OBSERVED
 from coord.core.tasks.commands.queues import DeleteQueue
 from coord.core.tasks.records import serial_of
 from tests.unit.core.test_references import BEGUN, DONE, STEP, Node, large
@@ -70,7 +70,8 @@ def test_inputs_have_their_own_limit() -> None:
 
 def test_observed_calls_leave_the_limits_to_steps() -> None:
     node = Node(replace(LIMITS, max_journal_entries=2), level=9)
-    held, keys = node.claimed(b"p"), ["a" + OBSERVED, "b" + OBSERVED, "c", "d", "e"]
+    observed = [f"model{HINT_MARK}{hint}" for hint in (OBSERVED_HINT, OBSERVED_FAILURE_HINT)]
+    held, keys = node.claimed(b"p"), [*observed, "c", "d", "e"]
     written = node.do(WriteJournal([JournalItem(*held, key, STEP) for key in keys])).items
     assert [one.number for one in written] == [1, 2, 3, 4, 0]
 

@@ -55,7 +55,7 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
     elif is_model:
         chosen.sections.append(("Prompt", _NOT_RECORDED, ""))
     title = _TITLES.get(step.kind, "Outcome")
-    if note_of(entry) == "failed":
+    if "failed" in (note_of(entry), step.note):
         title = "Error"
     outcome = outcome_content(entry.outcome or entry.detail.encode(), is_reply=title == "Reply")
     chosen.sections.append((title, outcome, download() if entry.outcome else ""))

@@ -9,7 +9,7 @@ from typing import Final
 
 from coord.client import JournalEntry, JournalState, RunAttempt
 from coord.client.history.costs import ModelCall
-from coord.client.journal_types import discarded_as, is_discarded
+from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_discarded
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.web.dashboard.story.conversation import parsed
@@ -32,7 +32,7 @@ _NOTES: Final = {
     "parked": ("replay differs", "bad"),
     "resolved": ("by an operator", "wait"),
     "fetch": ("", "ok"),
-    "observed": ("", "run"),  # a model call inside a step; only its outcome says how it ended
+    "observed": ("", "ok"),  # a model call inside a step
 }
 _STATES: Final = {
     JournalState.STEP: ("step", "", "ok"),
@@ -111,6 +111,8 @@ def _step_of(entry: JournalEntry) -> Step:
         kind, name = "graph", f"graph turn {int(turn[1]) + 1}"
     elif note_of(entry) == "observed":
         kind, name = "model", name.partition("#")[0]
+        if entry.hint == OBSERVED_FAILURE_HINT:
+            note, tone = _NOTES["failed"]
     elif adapted := _OF_ADAPTER.fullmatch(name):
         tool = _TOOL.fullmatch(adapted[1])
         kind, name = ("tool", tool[1]) if tool else (kind, adapted[1])
