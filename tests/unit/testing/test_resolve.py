@@ -292,7 +292,7 @@ async def test_the_dashboard_leads_from_a_blocked_task_to_a_decision():
         assert REASON in review.text
         assert "pass entry 2 (pay)" in review.text
         await d.press(review, "Rerun")
-        assert "step, discarded" in (await d.get("task", id=task_id)).text
+        assert "write discarded" in (await d.get("task", id=task_id)).texts(".story .name")
 
         outcome = await d.press(everything, "Keep outcomes")
         assert outcome["message"].startswith("Resolved 2 tasks. 1 failed")

@@ -31,6 +31,7 @@ _NOTES: Final = {
     "cancelled": ("cancelled", "idle"),
     "parked": ("replay differs", "bad"),
     "resolved": ("by an operator", "wait"),
+    "discarded": ("discarded", "idle"),
     "fetch": ("", "ok"),
     "observed": ("", "ok"),  # a model call inside a step
 }
