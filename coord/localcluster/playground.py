@@ -9,7 +9,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from coord.localcluster.cluster import LocalCluster
@@ -90,13 +90,20 @@ class Playground:
 
     def remove(self) -> None:
         """Remove everything. A second Ctrl-C does not stop this, so that nothing stays behind."""
-        before = signal.signal(signal.SIGINT, signal.SIG_IGN)
-        try:
+        with _handling((signal.SIGINT, signal.SIGTERM, signal.SIGHUP), signal.SIG_IGN):
             self.fleet.stop()
             self.cluster.down(STOP_GRACE_MS)
             shutil.rmtree(self._directory, ignore_errors=True)
-        finally:
-            signal.signal(signal.SIGINT, before)
+
+
+@contextmanager
+def _handling(
+    signals: Sequence[signal.Signals], handler: Callable[..., object] | signal.Handlers
+) -> Iterator[None]:
+    with ExitStack() as stack:
+        for one in signals:
+            stack.callback(signal.signal, one, signal.signal(one, handler))
+        yield
 
 
 def _coord_command() -> str:
@@ -130,19 +137,22 @@ def playground(
     if python_path is not None:
         environment["PYTHONPATH"] = str(python_path)
     place = Playground(cluster, Fleet(module, options, directory, environment), directory)
+    # These would end this process without its cleanup, and the detached nodes would keep running.
+    fatal = [s for s in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(s) is signal.SIG_DFL]
     try:
-        say(f"starting a cluster of {nodes} nodes")
-        cluster.up()
-        access = {"COORD_ENDPOINTS": ",".join(cluster.endpoints)}
-        if cluster.credentials_file is not None:
-            access["COORD_CREDENTIALS"] = str(cluster.credentials_file)
-        os.environ.update(access)
-        environment.update(access)
-        next_step = f"; starting {agents} agents" if agents else ""
-        say(f"{cluster.wait_for_leader()} is the leader{next_step}")
-        for number in range(1, agents + 1):
-            place.fleet.start(f"a{number}")
-        yield place
+        with _handling(fatal, signal.default_int_handler):
+            say(f"starting a cluster of {nodes} nodes")
+            cluster.up()
+            access = {"COORD_ENDPOINTS": ",".join(cluster.endpoints)}
+            if cluster.credentials_file is not None:
+                access["COORD_CREDENTIALS"] = str(cluster.credentials_file)
+            os.environ.update(access)
+            environment.update(access)
+            next_step = f"; starting {agents} agents" if agents else ""
+            say(f"{cluster.wait_for_leader()} is the leader{next_step}")
+            for number in range(1, agents + 1):
+                place.fleet.start(f"a{number}")
+            yield place
     except BaseException:
         place.remove()
         raise
