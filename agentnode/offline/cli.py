@@ -56,6 +56,7 @@ def replay(
             "--turns-back",
             metavar="N",
             min=0,
+            max=2**32 - 1,
             help="Replay an earlier turn of a mailbox agent; 1 is the last finished one",
         ),
     ] = 0,

@@ -27,6 +27,7 @@ async def export(
             "--turns-back",
             metavar="N",
             min=0,
+            max=2**32 - 1,
             help="Export an earlier turn of a mailbox agent; 1 is the last finished one.",
         ),
     ] = 0,

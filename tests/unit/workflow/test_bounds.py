@@ -13,7 +13,13 @@ from coord.node.codec.workflows.definitions import definition_in
 from coord.workflow import checks, conditions, forms
 from coord.workflow.compiling import compiled
 
-OF_OTHERS = {"idempotency_key", "not_before_unix_ms", "retention_ms"}
+OF_OTHERS = {
+    "idempotency_key",
+    "not_before_unix_ms",
+    "retention_ms",
+    "debounce_ms",
+    "debounce_max_wait_ms",
+}
 LARGEST: dict[str, Any] = {
     "priority": 2**31 - 1,
     "max_attempts": 1_000,
