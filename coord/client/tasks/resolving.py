@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, TypeVar
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
@@ -20,12 +21,17 @@ from coord.client.journal_types import (
 )
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import FailedPreconditionError, InvalidArgumentError
-from coord.client.types import Task
+from coord.client.transport.retry import Deadline
+from coord.client.types import Task, TaskState
 from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
 
+_T = TypeVar("_T")
+
 RESOLVE = ClientMethod("/coord.v1.Journal/Resolve", pb.ResolveTaskRequest, pb.ResolveTaskResponse)
 
+_ATTEMPT_MS: Final = 5_000  # how long a worker gets to park a run again
+_POLL_S: Final = 0.1
 # The cluster delivers these once, so a rerun keeps them.
 _DELIVERED_ONCE: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
 _TEXTS: Final = {
@@ -34,6 +40,26 @@ _TEXTS: Final = {
     " handler that accepts the payload",
     "no_note": "its worker could not record what has changed; roll back, or cancel the task",
 }
+
+
+async def between_attempts(
+    action: Callable[[], Awaitable[_T]], read_task: Callable[[], Awaitable[Task]], timeout_ms: int
+) -> _T:
+    """Run a preview or a decision. Each new worker tries a parked run once, during which it does
+    not count as parked, so wait briefly for that attempt to end."""
+    deadline = Deadline(min(timeout_ms, _ATTEMPT_MS))
+    while True:
+        try:
+            return await action()
+        except FailedPreconditionError as error:
+            if error.metadata.get("why") != "state" or not deadline.remaining_s:
+                raise
+            while (task := await read_task()).state is TaskState.CLAIMED:
+                if not deadline.remaining_s:
+                    raise
+                await asyncio.sleep(_POLL_S)
+            if not task.parked:
+                raise
 
 
 async def read_change(core: ClientContext, task: Task, timeout_ms: Duration | None) -> RunChange:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import sys
@@ -311,3 +312,25 @@ async def test_the_overview_and_the_list_of_runs_show_that_a_task_is_parked():
         await client.tasks.resolve(task_id, keep=True)
         assert "parked" not in (await d.get("/")).text
         assert "parked" not in (await d.get("runs")).texts("td")
+
+
+@pytest.mark.parametrize("previewed", [False, True])
+async def test_a_decision_waits_while_another_worker_tries_the_run(client, previewed):
+    task_id = await parked_run(client)
+    target = await client.tasks.preview_resolve(task_id) if previewed else task_id
+    async with worker() as other:
+        held = await claim(other)
+        resolving = asyncio.create_task(client.tasks.resolve(target, rerun=True))
+        await asyncio.wait([resolving], timeout=1)
+        await reject(other, held)
+        await resolving
+    assert await discarded(client, task_id) == [1, 3, 4]
+
+
+async def test_a_run_that_another_worker_continues_cannot_be_resolved(client):
+    task_id = await parked_run(client)
+    async with worker() as other:
+        await claim(other)
+        with pytest.raises(FailedPreconditionError, match="it is not parked"):
+            await client.tasks.resolve(task_id, rerun=True)
+    assert await discarded(client, task_id) == []
