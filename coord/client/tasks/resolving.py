@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, TypeVar
 
 from coord.client.context import ClientContext
@@ -27,6 +28,7 @@ from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
 
 _T = TypeVar("_T")
+_GetTask = Callable[..., Awaitable[Task]]
 
 RESOLVE = ClientMethod("/coord.v1.Journal/Resolve", pb.ResolveTaskRequest, pb.ResolveTaskResponse)
 
@@ -42,8 +44,8 @@ _TEXTS: Final = {
 }
 
 
-async def between_attempts(
-    action: Callable[[], Awaitable[_T]], read_task: Callable[[], Awaitable[Task]], timeout_ms: int
+async def _between_attempts(
+    action: Callable[[], Awaitable[_T]], read_task: _GetTask, timeout_ms: int
 ) -> _T:
     """Run a preview or a decision. Each new worker tries a parked run once, during which it does
     not count as parked, so wait briefly for that attempt to end."""
@@ -62,8 +64,19 @@ async def between_attempts(
                 raise
 
 
-async def read_change(core: ClientContext, task: Task, timeout_ms: Duration | None) -> RunChange:
+async def preview(
+    core: ClientContext, get: _GetTask, task_id: str, timeout_ms: Duration | None
+) -> RunChange:
     """Return what the latest note in the journal of a parked task says."""
+    read = partial(get, task_id, omit_payload=True, omit_large=True, timeout_ms=timeout_ms)
+    action = partial(_read_change, core, read, timeout_ms)
+    return await _between_attempts(action, read, core.timeout_or_default(timeout_ms))
+
+
+async def _read_change(
+    core: ClientContext, read_task: _GetTask, timeout_ms: Duration | None
+) -> RunChange:
+    task = await read_task()
     task_id, journal = task.task_id, Journal(core)
     if not task.parked.startswith(CHANGED_REASON):
         raise _unresolvable(task_id, "payload" if task.parked else "state")
@@ -113,7 +126,7 @@ def check_decision(keep: bool, rerun: bool) -> None:
 
 
 async def send_decision(
-    core: ClientContext, change: RunChange, rerun: bool, timeout_ms: Duration | None
+    core: ClientContext, get: _GetTask, change: RunChange, rerun: bool, timeout_ms: Duration | None
 ) -> None:
     """Resolve a task, unless its note is no longer that of `change`."""
 
@@ -127,4 +140,7 @@ async def send_decision(
             signals=change.signals if rerun else (),
         )
 
-    await core.write(RESOLVE, build, timeout_ms)
+    read = partial(get, change.task_id, omit_payload=True, omit_large=True, timeout_ms=timeout_ms)
+    await _between_attempts(
+        lambda: core.write(RESOLVE, build, timeout_ms), read, core.timeout_or_default(timeout_ms)
+    )

@@ -479,13 +479,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
     ) -> RunChange:
         """Return what `resolve` would do with a task, without changing it. Raises
         FailedPreconditionError if the task is not parked, or is parked for its payload."""
-        read = partial(self.get, task_id, omit_payload=True, omit_large=True, timeout_ms=timeout_ms)
-
-        async def preview() -> RunChange:
-            return await resolving.read_change(self._core, await read(), timeout_ms)
-
-        limit_ms = self._core.timeout_or_default(timeout_ms)
-        return await resolving.between_attempts(preview, read, limit_ms)
+        return await resolving.preview(self._core, self.get, task_id, timeout_ms)
 
     async def resolve(
         self,
@@ -506,13 +500,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         resolving.check_decision(keep, rerun)
         if not isinstance(task, RunChange):
             task = await self.preview_resolve(task, timeout_ms=timeout_ms)
-        await resolving.between_attempts(
-            partial(resolving.send_decision, self._core, task, rerun, timeout_ms),
-            partial(
-                self.get, task.task_id, omit_payload=True, omit_large=True, timeout_ms=timeout_ms
-            ),
-            self._core.timeout_or_default(timeout_ms),
-        )
+        await resolving.send_decision(self._core, self.get, task, rerun, timeout_ms)
         return task
 
     async def redrive(
