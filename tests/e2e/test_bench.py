@@ -71,7 +71,7 @@ def test_a_short_run_measures_and_cleans_up(tmp_path: Path) -> None:
     else:
         assert found["not_run"] == {"etcd": "the program etcd is not installed"}
     assert found["commands"][0].startswith("scripts/bench --quick")
-    p99 = next(one for one in found["targets"] if one["text"].endswith("p99"))
+    p99 = next(one for one in found["targets"] if one["text"].endswith(": p99"))
     assert p99["measured"] == ours["medians"]["p99_ms"]
     ET.parse(tmp_path / "out.svg")
     assert "| 64 callers, 1 task a call | coord |" in (tmp_path / "out.md").read_text()
