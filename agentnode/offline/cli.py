@@ -37,6 +37,7 @@ from coord.client.transport.endpoints import endpoints_of
 from coord.client.transport.read_only import refusing_writes
 from coord.common.durations import parse_ms
 from coord.common.escapes import json_text
+from coord.common.terminal.options import whole
 
 if TYPE_CHECKING:
     from agentnode.offline.commands import Answer
@@ -52,11 +53,9 @@ def replay(
     ],
     turns_back: Annotated[
         int,
-        typer.Option(
+        whole(
             "--turns-back",
-            metavar="N",
-            min=0,
-            max=2**32 - 1,
+            high=2**32 - 1,
             help="Replay an earlier turn of a mailbox agent; 1 is the last finished one",
         ),
     ] = 0,

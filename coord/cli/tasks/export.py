@@ -12,6 +12,7 @@ import typer
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import raw
 from coord.cli.remote import Remote
+from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted, os_reason
 
 
@@ -23,11 +24,9 @@ async def export(
     ] = "-",
     turns_back: Annotated[
         int,
-        typer.Option(
+        whole(
             "--turns-back",
-            metavar="N",
-            min=0,
-            max=2**32 - 1,
+            high=2**32 - 1,
             help="Export an earlier turn of a mailbox agent; 1 is the last finished one.",
         ),
     ] = 0,
