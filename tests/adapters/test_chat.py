@@ -422,6 +422,13 @@ async def test_mistakes_are_explained(cluster):
         chat_task(Agent())(lambda ctx, turn: None)
     with pytest.raises(TypeError, match="cannot have concurrency"):
         chat_task(Agent(), concurrency=5)
+    with pytest.raises(TypeError, match="pass the old name as name="):
+        chat_task(Agent(), aliases=["shop"])
+
+    @chat_task(Agent(queue=shop._options["queue"]), name="shop")
+    async def renamed(ctx, turn): ...
+
+    assert renamed._chat.prefix == shop._chat.prefix
     with pytest.raises(RuntimeError, match="inside a chat task"):
         await Turn("ada", "hi").run(None)
 

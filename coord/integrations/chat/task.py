@@ -52,6 +52,11 @@ def chat_task(
     names = [user_approvals] if isinstance(user_approvals, str) else list(user_approvals)
     if not all(isinstance(one, str) for one in names):
         raise TypeError('user_approvals must list the names of approvals or tools, as in ["buy"]')
+    if options.get("aliases"):
+        raise TypeError(
+            "a chat task cannot have aliases, because its conversations are stored under its name:"
+            " to rename the function, pass the old name as name="
+        )
     for name in options:
         if name.startswith(_UNSUPPORTED):
             raise TypeError(

@@ -68,7 +68,13 @@ def webhook_app(
         raise ValueError(f"provider must be one of {', '.join(SCHEMES)}, not {provider!r}")
     if isinstance(task, TaskFunction):
         check_takes_event(task)
-        name = name or f"{provider}/{task._options['queue']}/{task.name}"
+        prefix = f"{provider}/{task._options['queue']}/"
+        if task._aliases and not name:
+            raise TypeError(
+                f"task {task.name!r} has aliases, so its endpoint needs a name: keep its delivery"
+                f" IDs with name={prefix + task._aliases[0]!r}"
+            )
+        name = name or prefix + task.name
     elif not callable(task) or hasattr(task, "start"):
         raise TypeError(f"webhook_app takes a task, or a function of the event, not {task!r}")
     elif not name:
