@@ -10,6 +10,7 @@ from tests.support.extras import needs_extra
 
 
 @pytest.mark.slow
-def test_everything_released_is_still_offered() -> None:
-    needs_extra("a2a", "langgraph", "openai-agents", "pydantic-ai")
-    assert list(breaks(released("0.3.0-extras"), {})) == []
+@pytest.mark.parametrize(("release", "more_extras"), [("0.3.0", ()), ("0.4.0", ("dask",))])
+def test_everything_released_is_still_offered(release: str, more_extras: tuple[str, ...]) -> None:
+    needs_extra("a2a", "langgraph", "openai-agents", "pydantic-ai", *more_extras)
+    assert list(breaks(released(f"{release}-extras"), {})) == []

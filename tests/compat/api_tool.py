@@ -38,7 +38,7 @@ PUBLIC = (
     *("chaos.testing", "chaos.testbed", "chaos.run.testbed"),
 )
 EXTRAS = (
-    "coord.integrations.chat",
+    *("coord.integrations.chat", "coord.integrations.dask"),
     *("coord.integrations.a2a", "coord.integrations.langgraph", "coord.integrations.usage"),
     *("coord.integrations.openai_agents", "coord.integrations.pydantic_ai"),
     "coord.integrations.webhooks",
