@@ -39,7 +39,10 @@ print(json.dumps(digests))
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(scope="module", params=[pytest.param("0.2.0", marks=pytest.mark.long), "0.3.0"])
+@pytest.fixture(
+    scope="module",
+    params=[*(pytest.param(one, marks=pytest.mark.long) for one in ("0.2.0", "0.3.0")), "0.4.0"],
+)
 def release(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:
     return releases[RELEASES[request.param]]
 

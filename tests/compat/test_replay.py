@@ -156,7 +156,7 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
     if old.level:
         change = "import coord.core.tasks.commands.match as rules; rules.CALLER_FIRST_LEVEL = 0"
-    if old.level == 8:
+    if old.level >= 8:
         change = "import coord.core.workflows.operations.start as rules; rules.EXTENSIONS_LEVEL = 0"
     if COMPILED:
         pytest.skip("the compiled core cannot be changed from outside")

@@ -41,7 +41,12 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 MATRIX = list(product(RELEASES, ("stopped", "killed", "rolling"), (False, True), [3]))
-IN_CI = [("0.1.0", "killed", False, 1), ("0.2.0", "killed", True, 1), ("0.3.0", "rolling", True, 3)]
+IN_CI = [
+    ("0.1.0", "killed", False, 1),
+    ("0.2.0", "killed", True, 1),
+    ("0.3.0", "killed", True, 1),
+    ("0.4.0", "rolling", True, 3),
+]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
 
@@ -354,16 +359,17 @@ async def check_every_tick_ran_once(client: Client) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("raise_level", [True, False])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
 async def test_work_of_every_kind_survives_a_rolling_upgrade(
-    start: Start, releases: dict[str, Build], raise_level: bool
+    start: Start, releases: dict[str, Build], release: str, raise_level: bool
 ) -> None:
-    old = releases[RELEASES["0.3.0"]]
+    old = releases[RELEASES[release]]
     nodes = start(old, True, 3)
     addresses = endpoints(nodes.cluster)
     in_flight.paid.clear()
     async with Client(addresses, timeout_ms=60_000) as client, under_load(nodes) as load:
         async with live_program(old, addresses) as facts:
-            await roll(nodes, old, "0.3.0", load)
+            await roll(nodes, old, release, load)
             if raise_level:
                 await raised(nodes.cluster, old)
             await released.check_stored_data(client, facts)

@@ -82,6 +82,7 @@ new level. The level never goes down.
               the tasks of a dead process on an embedded store return without a delay, and those of
               `agent.run` without a lost lease;
               idle journals are sealed
+    level 10  open: the levels above are released, and their rules must not change
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
@@ -91,5 +92,5 @@ from __future__ import annotations
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 9
+HIGHEST_LEVEL: Final = 10
 """The highest level that this build supports."""
