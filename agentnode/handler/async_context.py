@@ -13,8 +13,11 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import asynccontextmanager
+from datetime import datetime
 from functools import cached_property
+from random import Random
 from typing import Any, ParamSpec, TypeVar, Unpack, overload
+from uuid import UUID
 
 from agentnode.base import limits as limit_use
 from agentnode.base.durations import Duration
@@ -25,6 +28,7 @@ from agentnode.handler.board import TaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import Callee, ChildHandle
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages, watched
+from agentnode.handler.nondeterminism.values import RecordedValues
 from agentnode.handler.shared_client import SharedClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.batches import burst_of
@@ -133,6 +137,21 @@ class AsyncTaskContext(BaseContext):
         See `TaskContext.once`."""
         origin = self._run.origin()
         return self._run.to_await(self._once(origin, act, args, kwargs, key, repeatable), origin)
+
+    @returns_coroutine
+    def now(self) -> Coroutine[Any, Any, datetime]:
+        """Return the current time in UTC, and the same time on replay. See `TaskContext.now`."""
+        return RecordedValues(self._run).now()
+
+    @returns_coroutine
+    def uuid(self) -> Coroutine[Any, Any, UUID]:
+        """Return a random UUID, and the same one on replay. See `TaskContext.uuid`."""
+        return RecordedValues(self._run).uuid()
+
+    @returns_coroutine
+    def random(self) -> Coroutine[Any, Any, Random]:
+        """Return a random number generator with a recorded seed. See `TaskContext.random`."""
+        return RecordedValues(self._run).random()
 
     @overload
     def wait(

@@ -13,8 +13,11 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import contextmanager
+from datetime import datetime
 from functools import cached_property
+from random import Random
 from typing import Any, ParamSpec, TypeVar, Unpack, overload
+from uuid import UUID
 
 from agentnode.base import limits as limit_use
 from agentnode.base.durations import Duration
@@ -26,6 +29,7 @@ from agentnode.handler.board import BlockingTaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import BlockingChildHandle, Callee, blocking
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages
+from agentnode.handler.nondeterminism.values import RecordedValues
 from agentnode.handler.shared_client import SharedBlockingClient, SharedClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.batches import burst_of
@@ -148,6 +152,27 @@ class TaskContext(BaseContext):
         self._check_process()
         call = effect_of(act, args, kwargs, key)
         return self._new_call(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
+
+    def now(self) -> datetime:
+        """Return the current time as an aware datetime in UTC. Each call is recorded like a step,
+        and returns the same time when the handler restarts. Use it instead of `datetime.now`,
+        `date.today` or `time.time` outside steps."""
+        return blocking(self._values().now())
+
+    def uuid(self) -> UUID:
+        """Return a random UUID. Each call is recorded like a step, and returns the same UUID when
+        the handler restarts. Use it instead of `uuid.uuid4` outside steps."""
+        return blocking(self._values().uuid())
+
+    def random(self) -> Random:
+        """Return a new `random.Random`. Its seed is recorded like a step, so it produces the same
+        numbers when the handler restarts. Give each concurrent branch its own, and do not draw from
+        it inside a step, which a replay skips. It is not suitable for secrets."""
+        return blocking(self._values().random())
+
+    def _values(self) -> RecordedValues:
+        self._check_process()
+        return RecordedValues(self._run, self._on_loop)
 
     @overload
     def wait(self, signal: str, *, returns: type[_T], **options: Unpack[WaitOptions]) -> _T: ...

@@ -1,0 +1,1 @@
+"""Time and randomness in handlers: their durable forms, and the search for the unsafe ones."""

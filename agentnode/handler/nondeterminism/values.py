@@ -1,0 +1,114 @@
+"""`ctx.now`, `ctx.uuid` and `ctx.random`. Each is an ordinary step without a key.
+
+Threads run the same code, with calls that block and never yield."""
+
+from __future__ import annotations
+
+import secrets
+import sys
+import threading
+from collections.abc import Callable, Coroutine, Iterator
+from datetime import UTC, datetime
+from random import Random
+from types import FrameType, MethodType
+from typing import Any, Final, TypeVar
+from uuid import UUID, uuid4
+from weakref import WeakValueDictionary
+
+from agentnode.errors import PermanentError
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, step_of
+from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.hints import Describer, code_of
+from agentnode.replay.run import Run
+from agentnode.replay.threads import BlockingCall, OnLoop
+from coord.common import clock
+
+_T = TypeVar("_T")
+
+_THREAD_STARTERS: Final = ("concurrent.futures.", "threading.")
+
+# Two threads of a run must not make equal steps concurrently, so they take turns.
+_turns: WeakValueDictionary[tuple[Run, str], threading.Lock] = WeakValueDictionary()
+_turns_lock: Final = threading.Lock()
+
+
+class RecordedValues:
+    """The calls of one run. `on_loop` is given in threads."""
+
+    def __init__(self, run: Run, on_loop: OnLoop | None = None) -> None:
+        self._run, self._on_loop = run, on_loop
+
+    def now(self) -> Coroutine[Any, Any, datetime]:
+        return self._step("now", self._read_clock, datetime.fromisoformat)
+
+    def uuid(self) -> Coroutine[Any, Any, UUID]:
+        return self._step("uuid", lambda: str(uuid4()), UUID)
+
+    def random(self) -> Coroutine[Any, Any, Random]:
+        return self._step("random", lambda: secrets.token_hex(16), Random)
+
+    def _read_clock(self) -> str:
+        held = self._run.held
+        if not (clock.is_virtual() and held.claim.claimed_unix_ms):
+            return datetime.now(UTC).isoformat()
+        # Under `coord.testing`, only the cluster's clock advances while a handler sleeps.
+        unix_s = held.claim.claimed_unix_ms / 1_000 + clock.now_s() - held.arrived_s
+        return datetime.fromtimestamp(unix_s, UTC).isoformat()
+
+    def _step(
+        self, name: str, read: Callable[[], str], convert: Callable[[str], _T]
+    ) -> Coroutine[Any, Any, _T]:
+        """Return the coroutine of a call. Its origin is taken now, while the caller is on the
+        stack."""
+
+        def function(*_: object) -> Any:
+            return read()
+
+        function.__name__ = f"ctx.{name}"  # no function of the user has this name
+        origin = self._run.origin(function)
+        work = self._perform(_call_of(function, origin), origin, convert)
+        work.__name__ = name  # type: ignore[attr-defined]  # for the error if it is never awaited
+        return work if self._on_loop else self._run.to_await(work, origin)
+
+    async def _perform(self, call: Call, origin: Origin, convert: Callable[[str], _T]) -> _T:
+        if self._on_loop is None:
+            return convert(await DurableCall(self._run, call, origin).step())
+        with _turns_lock:
+            turn = _turns.setdefault((self._run, call.identity), threading.Lock())
+        with turn:
+            return convert(BlockingCall(self._run, call, origin, self._on_loop).step())
+
+
+def _call_of(function: Callable[..., Any], origin: Origin) -> Call:
+    """Return the step. Threads make their calls in any order, so the arguments of a thread's
+    functions tell them apart: plain data as part of the identity, and other objects as a hint."""
+    plain, objects = [], []
+    for argument in _thread_arguments():
+        try:
+            plain.append(step_of(function, [argument]).identity)
+        except PermanentError:
+            objects.append(argument)
+    bound = MethodType(function, Describer().values(objects)) if objects else function
+    return step_of(bound, plain, scope=origin.inside)
+
+
+def _thread_arguments() -> Iterator[object]:
+    """Yield the arguments of the user's functions on the stack, if the handler has started this
+    thread. Yield nothing in the handler's own thread, on the event loop, and inside a step."""
+    frame: FrameType | None = sys._getframe(1)
+    frames = []
+    while frame is not None:
+        code = code_of(frame.f_code, frame.f_globals)
+        if code.is_entry_point:
+            if not f"{code.module}.".startswith(_THREAD_STARTERS):
+                return
+            break
+        if not code.is_library:
+            frames.append(frame)
+        frame = frame.f_back
+    else:
+        return
+    for one in frames:
+        count, variables = one.f_code.co_argcount + one.f_code.co_kwonlyargcount, one.f_locals
+        yield from (variables.get(name) for name in one.f_code.co_varnames[:count])
