@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from agentnode.handler.registry import Registry
+from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
 from coord.client import Client, NotFoundError, PermissionDeniedError
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
@@ -47,11 +48,14 @@ class Group:
 
 @dataclass(slots=True)
 class Report:
-    """The runs by verdict. `groups` has those that do not simply continue."""
+    """The runs by verdict. `groups` has those that do not simply continue. If the check
+    was asked to keep, each parked run has a plan, or is excluded for a reason."""
 
     counts: Counter[Verdict] = field(default_factory=Counter)
     groups: dict[tuple[str, str, str], Group] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+    plans: dict[str, Plan] = field(default_factory=dict)
+    excluded: dict[str, str] = field(default_factory=dict)
 
     @property
     def is_safe(self) -> bool:
@@ -60,7 +64,7 @@ class Report:
 
     def add(self, task_id: str, task_type: str, found: Preview) -> None:
         """Count a run."""
-        verdict, cause = found
+        verdict, cause = found.verdict, found.cause
         self.counts[verdict] += 1
         if verdict == "continue":
             return
@@ -73,7 +77,8 @@ class Report:
 @dataclass(slots=True)
 class Check:
     """One check. Without `types`, it covers all tasks of the queues. It skips runs that are pinned
-    to another version, unless that is in `moved`."""
+    to another version, unless that is in `moved`. With `keep`, it also plans the decisions for the
+    runs that would be parked. It never writes."""
 
     registry: Registry
     client: Client
@@ -81,6 +86,7 @@ class Check:
     types: Collection[str] = ()
     moved: Collection[str] = ()
     timeout_s: float = DEFAULT_TIMEOUT_S
+    keep: bool = False
     report: Report = field(default_factory=Report)
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
@@ -136,9 +142,22 @@ class Check:
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:
         try:
-            return await preview(self.registry, await reading, self.client, self.timeout_s)
+            recording = await reading
+            found = await preview(self.registry, recording, self.client, self.timeout_s)
+            if self.keep and found.verdict == "parked":
+                await self._plan(recording, found)
         except (RecordingError, NotFoundError, PermissionDeniedError) as error:
             return Preview("undecided", f"the run cannot be read: {error}")
+        return found
+
+    async def _plan(self, recording: Recording, found: Preview) -> None:
+        task_id = recording.claim.task_id
+        try:
+            plan = await plan_for(self.registry, recording, found, self.client, self.timeout_s)
+        except NotKeptError as error:
+            self.report.excluded[task_id] = str(error)
+        else:
+            self.report.plans[task_id] = plan
 
     async def _saved_states(self, agent: str) -> AsyncIterator[str]:
         """Yield the dead and cancelled tasks whose states the next messages will resume."""

@@ -7,8 +7,8 @@ import gc
 import os
 import re
 import sys
-from collections.abc import Callable, Coroutine
-from contextlib import redirect_stdout
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, redirect_stdout
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, NoReturn
 
@@ -79,7 +79,7 @@ def replay(
     else:
         work = partial(commands.replay_file, path=os.path.abspath(source))
     try:
-        _offline(module, output, work)
+        _finish(_offline(module, output, work), output)
     except RecordingError as error:
         stop(EXIT_USAGE, f"cannot replay {source}: {error}")
 
@@ -105,6 +105,20 @@ def check(
         str,
         typer.Option("--run-timeout", metavar="DURATION", help="Time limit for one run's replay"),
     ] = "30s",
+    keep: Annotated[
+        bool,
+        typer.Option(
+            "--keep",
+            help="Let the runs that would be parked continue with their recorded outcomes, after a"
+            " preview and confirmation",
+        ),
+    ] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="With --keep, show the preview and change nothing")
+    ] = False,
+    yes: Annotated[
+        bool, typer.Option("-y", "--yes", help="With --keep, do not ask for confirmation")
+    ] = False,
     output: Output = "table",
     endpoints: Endpoints = "",
     credentials: Credentials = None,
@@ -119,6 +133,8 @@ def check(
 
     if not (timeout_ms := parse_ms(run_timeout)):
         stop(EXIT_USAGE, f"run-timeout: must be a duration such as 30s, not {run_timeout!r}")
+    if (dry_run or yes) and not keep:
+        stop(EXIT_USAGE, "--dry-run and --yes require --keep")
     nodes = _read_from(endpoints, credentials, token, namespace)
     options = {"types": type_ or (), "moved": move_from or (), "timeout_s": timeout_ms / 1_000}
 
@@ -126,9 +142,39 @@ def check(
         names = [*dict.fromkeys(filter(None, map(str.strip, queues.split(","))))] or registry.queues
         if not names:
             stop(EXIT_USAGE, "the handlers declare no queue: pass --queues")
-        return commands.check(registry, module, nodes, names, strict=strict, **options)
+        return commands.check(registry, module, nodes, names, strict=strict, keep=keep, **options)
 
-    _offline(module, output, work)
+    answer = _offline(module, output, work)
+    if keep:
+        _review(answer, output, asks=not (yes or dry_run))
+        with _exiting_on_errors(), asyncio.Runner(loop_factory=new_loop) as loop:
+            answer = loop.run(commands.keep(answer, nodes, strict=strict, dry_run=dry_run))
+    _finish(answer, output)
+
+
+def _review(checked: Answer, output: str, *, asks: bool) -> None:
+    """Show the preview of --keep. If it `asks`, exit unless the operator confirms."""
+    from agentnode.offline.text import keep_preview
+    from coord.common.terminal.text import counted
+    from coord.common.textfiles import read_lines, standard_input
+
+    report = checked.report
+    assert report is not None
+    if output != "json" or (asks and report.plans):
+        typer.echo(f"{checked.text}\n\n{keep_preview(report)}", err=output == "json")
+    if not (asks and report.plans):
+        return
+    question = f"Keep the recorded outcomes of {counted(len(report.plans), 'task')}? [y/N] "
+    typer.echo(question, nl=False, err=True)
+    try:
+        _, answer = next(read_lines(standard_input()), (0, None))
+    except OSError:
+        answer = None
+    if answer is None:
+        typer.echo(err=True)
+        stop(EXIT_USAGE, "no answer, so nothing was changed; pass --yes to confirm")
+    if answer.strip().lower() not in {"y", "yes"}:
+        stop(EXIT_REFUSED, "not confirmed, so nothing was changed")
 
 
 def _read_from(endpoints: str, credentials: str | None, token: str, namespace: str) -> str:
@@ -144,20 +190,29 @@ def _read_from(endpoints: str, credentials: str | None, token: str, namespace: s
 
 def _offline(
     module: str, output: str, work: Callable[[Registry], Coroutine[Any, Any, Answer]]
-) -> NoReturn:
+) -> Answer:
     if output not in ("table", "json"):
         stop(EXIT_USAGE, f"output: must be table or json, not {output!r}")
     logs.configure(level="warning")
+    printed = sys.stderr if output == "json" else sys.stdout
+    with _exiting_on_errors(), refusing_writes(), redirect_stdout(printed):
+        registry = load_registry(module)
+        note_handlers(registry)
+        gc.freeze()  # collections would scan the application again for every few runs
+        with asyncio.Runner(loop_factory=new_loop) as loop:
+            return loop.run(work(registry))
+
+
+@contextmanager
+def _exiting_on_errors() -> Iterator[None]:
     try:
-        with refusing_writes(), redirect_stdout(sys.stderr if output == "json" else sys.stdout):
-            registry = load_registry(module)
-            note_handlers(registry)
-            gc.freeze()  # collections would scan the application again for every few runs
-            with asyncio.Runner(loop_factory=new_loop) as loop:
-                answer = loop.run(work(registry))
+        yield
     except LoadError as error:
         stop(EXIT_USAGE, str(error))
     except CoordError as error:  # 1 would say that the code differs
         stop(EXIT_UNREACHABLE if is_worth_repeating(error) else EXIT_USAGE, str(error))
+
+
+def _finish(answer: Answer, output: str) -> NoReturn:
     typer.echo(json_text(answer.json, 2) if output == "json" else answer.text)
     raise typer.Exit(0 if answer.has_passed else EXIT_REFUSED)

@@ -9,25 +9,26 @@ from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
 from agentnode.handler.registry import Registry
-from agentnode.offline import text
-from agentnode.offline.check import Check
+from agentnode.offline import keeping, text
+from agentnode.offline.check import Check, Report
 from agentnode.offline.compare import compare
-from coord.client import Client
+from coord.client import Client, CoordError
 from coord.client.runs.recordings import Recording, RecordingError, read_recording
 from coord.client.transport.endpoints import VARIABLE
 from coord.common import clock
 from coord.common.terminal.progress import progress_bar
-from coord.common.terminal.text import os_reason
+from coord.common.terminal.text import counted, os_reason
 
 _PROGRESS_LINE_S: Final = 5.0
 
 
 class Answer(NamedTuple):
-    """Whether the code has passed, and the output in both formats."""
+    """Whether the code has passed, and the output in both formats. A check adds its `report`."""
 
     has_passed: bool
     text: str
     json: dict[str, Any]
+    report: Report | None = None
 
 
 async def replay_file(registry: Registry, path: str) -> Answer:
@@ -67,8 +68,36 @@ async def check(
         with _progress() as on_progress:
             report = await Check(registry, client, queues, **options).run(on_progress)
     has_passed = report.is_safe and not (strict and report.counts["undecided"])
+    shown = text.check_text(report, queues, module), text.check_json(report, queues)
+    return Answer(has_passed, *shown, report)
+
+
+async def keep(checked: Answer, endpoints: str, *, strict: bool, dry_run: bool) -> Answer:
+    """Store the decisions that a check has planned. Raises CoordError."""
+    report, failed, kept = checked.report, dict[str, CoordError](), 0
+    assert report is not None
+    if report.plans and not dry_run:
+        async with _client(endpoints) as client:
+            with progress_bar("resolving", len(report.plans)) as show:
+
+                def on_kept() -> None:
+                    nonlocal kept
+                    kept += 1
+                    show(kept, f"{kept:,} of {len(report.plans):,} resolved")
+
+                try:
+                    failed = await keeping.keep(client, report.plans, on_kept)
+                except CoordError:
+                    if kept:
+                        so_far = counted(kept, "task")
+                        sys.stderr.write(f"{so_far} resolved; repeat the command for the rest\n")
+                    raise
+    counts = report.counts
+    is_stopped = counts["parked"] > kept or counts["failed"] or counts["unhandled"]
     return Answer(
-        has_passed, text.check_text(report, queues, module), text.check_json(report, queues)
+        not (is_stopped or (strict and counts["undecided"])),
+        text.keep_text(report, failed, dry_run=dry_run),
+        {**checked.json, "keep": text.keep_json(report, failed, dry_run=dry_run)},
     )
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from agentnode.base.outcome import Failed, Unhandled
 from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.replay.calls import Kind
+from agentnode.replay.changes import parking
 from agentnode.replay.changes.dry_run import DryRun
 from coord.client import Client
 from coord.client.runs.recordings import Recording
@@ -16,10 +17,12 @@ Verdict = Literal["continue", "parked", "failed", "unhandled", "undecided", "ski
 
 
 class Preview(NamedTuple):
-    """A verdict, and its cause unless the run continues."""
+    """A verdict, and its cause unless the run continues. `note` is what a worker would record if it
+    parked the run for a change of its calls."""
 
     verdict: Verdict
     cause: str = ""
+    note: dict[str, Any] | None = None
 
 
 async def preview(
@@ -43,13 +46,19 @@ def _judged(made: Attempt) -> Preview:
     if made.obstacle:
         return Preview("undecided", made.obstacle)
     if isinstance(outcome, Unhandled):
-        return Preview("parked", outcome.reason)
+        return Preview("parked", outcome.reason, _note_of(run))
     if run.may_park or (run.unrecorded and not run.is_suspended):
         return Preview("undecided", _why_undecided(run))
     if isinstance(outcome, Failed):
         return Preview("failed", outcome.error.partition("\n")[0])
     doubt = next(filter(None, (why() for why in run.doubts)), "")
     return Preview("undecided" if doubt else "continue", doubt)
+
+
+def _note_of(run: DryRun) -> dict[str, Any] | None:
+    if run.guard is None or run.guard.change is None:
+        return None
+    return parking.note_of(run.guard.change, run.guard.past, run.history, run.source)
 
 
 def _why_undecided(run: DryRun) -> str:

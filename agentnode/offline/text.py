@@ -12,8 +12,10 @@ from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.offline.check import Group, Report
 from agentnode.offline.compare import Replayed, name_in
 from agentnode.offline.preview import Verdict
+from coord.client import CoordError
 from coord.client.journal_types import summary_of
 from coord.client.runs.recordings import Recording
+from coord.client.tasks.parked import change_json, errors_json, preview_lines
 from coord.common.escapes import escape_line
 from coord.common.terminal.text import counted
 
@@ -107,6 +109,43 @@ def check_json(report: Report, queues: Sequence[str]) -> dict[str, Any]:
         **{verdict: report.counts[verdict] for verdict in get_args(Verdict)},
         "causes": [asdict(one) for one in _sorted(report)],
         "warnings": report.warnings,
+    }
+
+
+def keep_preview(report: Report) -> str:
+    """Return what --keep would do, as `coord task resolve` shows it."""
+    changes = [change for plan in report.plans.values() for change in plan.changes]
+    lines = preview_lines(changes, rerun=False)
+    if report.excluded:
+        task_id, why = next(iter(report.excluded.items()))
+        lines.append(
+            f"{counted(len(report.excluded), 'task')} excluded; for example, {task_id}: {why}"
+        )
+    lines.append(f"{counted(len(report.plans), 'task')} to resolve")
+    return "\n".join(map(escape_line, lines))
+
+
+def keep_text(report: Report, failed: dict[str, CoordError], *, dry_run: bool) -> str:
+    """Return how the decisions have ended."""
+    if dry_run:
+        return "dry run: nothing was changed"
+    done = f"{counted(len(report.plans) - len(failed), 'task')} resolved"
+    return "\n".join(map(escape_line, [*map(str, failed.values()), done]))
+
+
+def keep_json(report: Report, failed: dict[str, CoordError], *, dry_run: bool) -> dict[str, Any]:
+    """Return the preview and the result for programs, in the form of `coord task resolve`."""
+    return {
+        "action": "keep",
+        "dry_run": dry_run,
+        "count": len(report.plans),
+        "tasks": [change_json(one) for plan in report.plans.values() for one in plan.changes],
+        "excluded": [
+            {"id": task_id, "reason": "TASK_NOT_RESOLVABLE", "message": why}
+            for task_id, why in report.excluded.items()
+        ],
+        "changed": 0 if dry_run else len(report.plans) - len(failed),
+        "failures": errors_json(failed),
     }
 
 

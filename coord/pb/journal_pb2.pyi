@@ -174,20 +174,26 @@ class ForkTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
 
 class ResolveTaskRequest(_message.Message):
-    __slots__ = ("header", "task_id", "note", "rerun", "discard", "signals")
+    __slots__ = ("header", "task_id", "note", "rerun", "discard", "signals", "foreseen", "journal_length", "restart_token")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     NOTE_FIELD_NUMBER: _ClassVar[int]
     RERUN_FIELD_NUMBER: _ClassVar[int]
     DISCARD_FIELD_NUMBER: _ClassVar[int]
     SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    FORESEEN_FIELD_NUMBER: _ClassVar[int]
+    JOURNAL_LENGTH_FIELD_NUMBER: _ClassVar[int]
+    RESTART_TOKEN_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     note: int
     rerun: bool
     discard: _containers.RepeatedScalarFieldContainer[int]
     signals: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: bool = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ...) -> None: ...
+    foreseen: str
+    journal_length: int
+    restart_token: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: bool = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ..., foreseen: _Optional[str] = ..., journal_length: _Optional[int] = ..., restart_token: _Optional[int] = ...) -> None: ...
 
 class ResolveTaskResponse(_message.Message):
     __slots__ = ("header",)

@@ -84,7 +84,8 @@ class JournalServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Resolve(self, request, context):
-        """Continues a task that is parked because its replay differs from its journal.
+        """Continues a task that is parked because its replay differs from its journal, or decides in
+        advance for a task that new code would park.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

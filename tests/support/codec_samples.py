@@ -1455,6 +1455,9 @@ def all_samples() -> list[tuple[K, Message, Command]]:
         limited_by="cpu",
     )
     first += [(K.KEEP_ALIVE, session_pb2.KeepAliveRequest(session_id=6, load=load), KeepAlive(6))]
+    foreseen: Any = {"task_id": "t1", "foreseen": "{}", "journal_length": 2, "restart_token": 3}
+    keep = journal_pb2.ResolveTaskRequest(header=HEADER, **foreseen)
+    first += [(K.RESOLVE_TASK, keep, ResolveTask(note=0, **foreseen))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

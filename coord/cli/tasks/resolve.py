@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -11,12 +11,18 @@ from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import Column
 from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
-from coord.client import Client, CoordError, JournalEntry, RunChange, TaskFilter
-from coord.client.tasks.parked import alike, blocked_by, consequences, for_each, parked_tasks
+from coord.client import Client, CoordError, RunChange, TaskFilter
+from coord.client.tasks.parked import (
+    blocked_by,
+    change_json,
+    errors_json,
+    for_each,
+    parked_tasks,
+    preview_lines,
+)
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
 
-_SHOWN_IDS: Final = 5
 _ROW: Final = ("task", "queue", "type", "blocks", Column("reason", wraps=True))
 
 
@@ -106,12 +112,8 @@ async def _preview(
 def _show(
     cli: Remote, changes: Sequence[RunChange], excluded: dict[str, CoordError], rerun: bool
 ) -> None:
-    for group in alike(changes):
-        ids = ", ".join(one.task_id for one in group[:_SHOWN_IDS])
-        more = f" and {len(group) - _SHOWN_IDS:,} more" if len(group) > _SHOWN_IDS else ""
-        cli.out.line(f"{ids}{more}: {group[0].reason}")
-        for line in consequences(group[0], rerun=rerun):
-            cli.out.line(f"  {line}")
+    for line in preview_lines(changes, rerun=rerun):
+        cli.out.line(line)
     if excluded:
         first = next(iter(excluded.values()))
         cli.out.line(f"{counted(len(excluded), 'task')} excluded; for example, {first}")
@@ -155,10 +157,10 @@ def _report(
                 "action": "rerun" if rerun else "keep",
                 "dry_run": dry_run,
                 "count": len(changes),
-                "tasks": [_change_json(one) for one in changes],
-                "excluded": _errors_json(excluded),
+                "tasks": [change_json(one) for one in changes],
+                "excluded": errors_json(excluded),
                 "changed": changed,
-                "failures": _errors_json(failed),
+                "failures": errors_json(failed),
             }
         )
     elif dry_run:
@@ -169,23 +171,3 @@ def _report(
         cli.out.line(f"{counted(changed, 'task')} resolved")
     if failed:
         raise CommandError(f"{counted(len(failed), 'task')} could not be resolved")
-
-
-def _errors_json(errors: dict[str, CoordError]) -> list[dict[str, str]]:
-    return [{"id": at, "reason": one.reason, "message": str(one)} for at, one in errors.items()]
-
-
-def _change_json(change: RunChange) -> dict[str, Any]:
-    def brief(entry: JournalEntry) -> dict[str, object]:
-        return {"number": entry.number, "key": entry.key}
-
-    return {
-        "task_id": change.task_id,
-        "note": change.note,
-        "reason": change.reason,
-        "pairs": [{"call": call, "recorded": brief(entry)} for call, entry in change.pairs],
-        "later": [brief(one) for one in change.later],
-        "discards": [brief(one) for one in change.discards],
-        "signals": list(change.signals),
-        "passes": [brief(one) for one in change.passes],
-    }

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from coord.client import (
     Client,
@@ -23,6 +23,7 @@ from coord.client.tasks.approvals import APPROVAL_SIGNAL
 T = TypeVar("T")
 
 _CONCURRENT_CALLS: Final = 32
+_SHOWN_IDS: Final = 5
 _ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}")
 _OF_ONE_TASK: Final = frozenset({"TASK_NOT_RESOLVABLE", "TASK_NOT_FOUND"})
 _ORDERED: Final = (ConcurrencyStrategy.ORDERED, ConcurrencyStrategy.ORDERED_BLOCKING)
@@ -67,13 +68,17 @@ async def for_each(
         batch = distinct[start : start + _CONCURRENT_CALLS]
         outcomes = await asyncio.gather(*map(call, batch), return_exceptions=True)
         for task_id, outcome in zip(batch, outcomes, strict=True):
-            if isinstance(outcome, CoordError) and outcome.reason in _OF_ONE_TASK:
+            if isinstance(outcome, CoordError) and _is_of_one_task(outcome):
                 errors[task_id] = outcome
             elif isinstance(outcome, BaseException):
                 raise outcome
             else:
                 results.append(outcome)
     return results, errors
+
+
+def _is_of_one_task(error: CoordError) -> bool:
+    return error.reason in _OF_ONE_TASK or "one_journal" in error.metadata.get("of", "")
 
 
 def consequences(change: RunChange, *, rerun: bool) -> list[str]:
@@ -100,6 +105,40 @@ def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:
         lines = [one.reason, *consequences(one, rerun=False), *consequences(one, rerun=True)]
         groups.setdefault(_ARGUMENTS_HASH.sub("", "\n".join(lines)), []).append(one)
     return list(groups.values())
+
+
+def preview_lines(changes: Iterable[RunChange], *, rerun: bool) -> list[str]:
+    """Return what a decision does to these runs, once for each group of alike changes."""
+    lines = []
+    for group in alike(changes):
+        ids = ", ".join(one.task_id for one in group[:_SHOWN_IDS])
+        more = f" and {len(group) - _SHOWN_IDS:,} more" if len(group) > _SHOWN_IDS else ""
+        lines.append(f"{ids}{more}: {group[0].reason}")
+        lines += [f"  {line}" for line in consequences(group[0], rerun=rerun)]
+    return lines
+
+
+def change_json(change: RunChange) -> dict[str, Any]:
+    """Return a change as the commands print it for programs."""
+
+    def brief(entry: JournalEntry) -> dict[str, object]:
+        return {"number": entry.number, "key": entry.key}
+
+    return {
+        "task_id": change.task_id,
+        "note": change.note,
+        "reason": change.reason,
+        "pairs": [{"call": call, "recorded": brief(entry)} for call, entry in change.pairs],
+        "later": [brief(one) for one in change.later],
+        "discards": [brief(one) for one in change.discards],
+        "signals": list(change.signals),
+        "passes": [brief(one) for one in change.passes],
+    }
+
+
+def errors_json(errors: dict[str, CoordError]) -> list[dict[str, str]]:
+    """Return the errors of `for_each` in the same way."""
+    return [{"id": at, "reason": one.reason, "message": str(one)} for at, one in errors.items()]
 
 
 def _discarding(entry: JournalEntry) -> str:

@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
@@ -32,6 +32,7 @@ _GetTask = Callable[..., Awaitable[Task]]
 
 RESOLVE = ClientMethod("/coord.v1.Journal/Resolve", pb.ResolveTaskRequest, pb.ResolveTaskResponse)
 
+FORESEEN_LEVEL: Final = 10
 _ATTEMPT_MS: Final = 5_000  # how long a worker gets to park a run again
 _POLL_S: Final = 0.1
 # The cluster delivers these once, so a rerun keeps them.
@@ -87,13 +88,16 @@ async def _read_change(
         raise _unresolvable(task_id, "no_note")
     found = await journal.read(task_id, after=number - 1, limit=1, timeout_ms=timeout_ms)
     try:
-        return _change_in(task_id, found[0], entries)
+        return change_in(task_id, number, found[0].outcome, entries)
     except (ValueError, LookupError, TypeError, AttributeError):
         raise _unresolvable(task_id, "no_note") from None
 
 
-def _change_in(task_id: str, note: JournalEntry, entries: Sequence[JournalEntry]) -> RunChange:
-    fields, at = json.loads(note.outcome), {one.number: one for one in entries}
+def change_in(
+    task_id: str, position: int, note: str | bytes, entries: Sequence[JournalEntry]
+) -> RunChange:
+    """Return what a note says. Its `position` is 0 if it is not in the journal yet."""
+    fields, at = json.loads(note), {one.number: one for one in entries}
     # An approval takes one decision, so it must be requested again if that is discarded.
     names = {*fields["signals"], *(at[number].signal for number in fields["drop"])} - {""}
     requests = [one for one in entries if one.state is JournalState.STEP and one.signal in names]
@@ -102,7 +106,7 @@ def _change_in(task_id: str, note: JournalEntry, entries: Sequence[JournalEntry]
     kept = {one.number for one in dropped if one.signal.startswith(_DELIVERED_ONCE)}
     return RunChange(
         task_id=task_id,
-        note=note.number,
+        note=position,
         reason=str(fields["reason"]),
         pairs=tuple((str(one["call"]), at[one["recorded"]]) for one in fields["pairs"]),
         later=tuple(at[number] for number in fields["later"]),
@@ -144,3 +148,34 @@ async def send_decision(
     await _between_attempts(
         lambda: core.write(RESOLVE, build, timeout_ms), read, core.timeout_or_default(timeout_ms)
     )
+
+
+class Foreseen(NamedTuple):
+    """The note with which new code would park a run, and which journal it describes."""
+
+    task_id: str
+    note: str
+    journal_length: int
+    restart_token: int
+
+
+def foreseen(task_id: str, note: str, entries: Sequence[JournalEntry]) -> Foreseen:
+    """Return a note about a run whose whole journal is `entries`."""
+    token = next((one.fencing_token for one in entries[:1] if one.hint == "restart;"), 0)
+    return Foreseen(task_id, note, len(entries), token)
+
+
+async def keep_in_advance(core: ClientContext, change: Foreseen) -> None:
+    """Let the code that would write a note continue with the recorded outcomes. Raises
+    FailedPreconditionError if the note no longer describes the run."""
+
+    def build(header: common_pb2.RequestHeader) -> pb.ResolveTaskRequest:
+        return pb.ResolveTaskRequest(
+            header=header,
+            task_id=change.task_id,
+            foreseen=change.note,
+            journal_length=change.journal_length,
+            restart_token=change.restart_token,
+        )
+
+    await core.write(RESOLVE, build, None)

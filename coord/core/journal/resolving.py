@@ -4,6 +4,9 @@ The worker describes the change in a journal entry, the *note*. The state machin
 outcomes, so the operator's client reads the note and sends what follows from it. The note's number
 guards the command against a decision about an outdated note.
 
+An operator who has replayed a run with new code can also keep its outcomes in advance. The command
+then carries the *foreseen* note, and adds it to the journal together with the decision.
+
 Discarded entries stay in place, because other entries refer to their numbers. A step or wait
 becomes a step under a key that no call has. A signal keeps its ID, so that a second delivery of an
 old approval cannot approve the new content."""
@@ -17,13 +20,14 @@ from typing import Final
 
 from coord.common.records import dataclass
 from coord.core.base.access import Access
-from coord.core.base.bounds import MAX_TOKEN, check_range, invalid, validate_name
+from coord.core.base.bounds import MAX_TOKEN, check_range, check_utf8_size, invalid, validate_name
 from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.request import Done
 from coord.core.base.sentences import Case, Sentence, Values
-from coord.core.domain import CommandSpec
-from coord.core.journal.queries import journal_of
+from coord.core.domain import CommandSpec, Trim, under_way
+from coord.core.journal.queries import journal_of, unsealing_us
 from coord.core.journal.state import (
     ENTRY_US,
     FETCH,
@@ -34,6 +38,7 @@ from coord.core.journal.state import (
     Journal,
     JournalTables,
     add_entry,
+    check_room,
     set_outcome,
 )
 from coord.core.state import State
@@ -48,6 +53,8 @@ from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.versioning import offer_again
 
+_FORESEEN_LEVEL: Final = 10
+_KEEP: Final = b'"keep"'
 _PARKED_KEY: Final = "parked\x1fparked;"
 _RESOLVED_KEY: Final = "resolved\x1fresolved;"
 _STEP: Final = int(EntryState.STEP)
@@ -63,19 +70,51 @@ _TEXTS: Final = {
     " handler that accepts the payload",
     "no_note": "its worker could not record what has changed; roll back, or cancel the task",
     "outdated": "a worker has parked it for another change since the preview; review it again",
+    "finished": "it has finished since the preview",
+    "moved": "it has restarted or was rerun since the preview; check it again",
+    "tried": "a worker is trying to continue it; check it again in a moment",
+    "not_started": "it is a fork that has not started; resolve it once a worker has parked it",
 }
 
 
 @dataclass(slots=True)
 class ResolveTask:
     """Let a parked run continue with its recorded outcomes or, with `rerun`, without the entries
-    in `discard` and the `signals` that it has not observed."""
+    in `discard` and the `signals` that it has not observed. With `foreseen`, the run need not be
+    parked; `journal_length` and `restart_token` identify the journal that this note describes."""
 
     task_id: str
     note: int
     rerun: bool = False
     discard: tuple[int, ...] = ()
     signals: tuple[str, ...] = ()
+    foreseen: str = ""
+    journal_length: int = 0
+    restart_token: int = 0
+
+
+def _without_foreseen(command: ResolveTask) -> None:
+    command.foreseen, command.journal_length, command.restart_token = "", 0, 0
+
+
+def _is_foreseen(command: ResolveTask) -> bool:
+    return bool(command.foreseen)
+
+
+def _validate_foreseen(command: ResolveTask) -> Rejected | None:
+    if not command.foreseen:
+        if command.journal_length or command.restart_token:
+            return invalid("foreseen", "journal_length and restart_token require foreseen")
+        return None
+    if command.note or command.rerun:
+        return invalid("foreseen", "foreseen cannot be combined with note or rerun")
+    if not (command.foreseen.startswith("{") and command.foreseen.endswith("}")):
+        return invalid("foreseen", "foreseen must be a JSON object")
+    return (
+        check_utf8_size("foreseen", command.foreseen, LIMITS.max_payload_bytes)
+        or check_range("journal_length", command.journal_length, 0, MAX_TOKEN)
+        or check_range("restart_token", command.restart_token, 0, MAX_TOKEN)
+    )
 
 
 def _validate(command: ResolveTask, level: int) -> Rejected | None:
@@ -86,14 +125,17 @@ def _validate(command: ResolveTask, level: int) -> Rejected | None:
             return refused
         if name.startswith(_DELIVERED_ONCE):
             return invalid("signals", f"signal {name!a} cannot be discarded: it is sent only once")
-    return validate_name("task_id", command.task_id) or check_range(
-        "note", command.note, 0, MAX_TOKEN
+    return (
+        validate_name("task_id", command.task_id)
+        or check_range("note", command.note, 0, MAX_TOKEN)
+        or _validate_foreseen(command)
     )
 
 
 def _cost(state: State, namespace: str, command: ResolveTask) -> int:
     journal = journal_of(state).journals.get(serial_of(command.task_id))
-    return ENTRY_US * (2 + len(command.discard)) + (0 if journal is None else journal.last)
+    cost = ENTRY_US * (2 + len(command.discard)) + (0 if journal is None else journal.last)
+    return cost + (unsealing_us(state, [command.task_id]) if command.foreseen else 0)
 
 
 def _settle(ctx: Context, tables: JournalTables, command: ResolveTask) -> None:
@@ -105,8 +147,10 @@ def _resolve(ctx: Context, tables: JournalTables, command: ResolveTask) -> Rejec
     if task is None:
         return task_not_found(command.task_id)
     journal = tables.journals.get(task.serial) or Journal()
+    if command.foreseen:
+        return _keep_in_advance(ctx, tables, task, journal, command)
     if why := _obstacle(task, journal, command.note):
-        return refuse(Reason.TASK_NOT_RESOLVABLE, ("task_id", task.task_id), ("why", why))
+        return _unresolvable(task, why)
     for number in command.discard:
         if not _is_discardable(tables.entries.get((task.serial, number))):
             return invalid("discard", f"entry {number} is not a step or wait that can run again")
@@ -115,19 +159,71 @@ def _resolve(ctx: Context, tables: JournalTables, command: ResolveTask) -> Rejec
         _discard(ctx, tables, task, tables.journals.edit(task.serial), command)
         task.wait = None
     # There is at most one decision for each note, so even a full journal takes it.
-    key, decision = f"{_RESOLVED_KEY}{command.note}", b'"rerun"' if command.rerun else b'"keep"'
+    key, decision = f"{_RESOLVED_KEY}{command.note}", b'"rerun"' if command.rerun else _KEEP
     add_entry(ctx, tables, task, Entry(key, _STEP, decision, 0, 0, "", ctx.wall_ms))
     offer_again(ctx, tables.tasks, task)
     return Done(task.mod_revision)
 
 
+def _unresolvable(task: Task, why: str) -> Rejected:
+    return refuse(Reason.TASK_NOT_RESOLVABLE, ("task_id", task.task_id), ("why", why))
+
+
+def _open_note(journal: Journal) -> int:
+    """Return the number of the latest note if it has no decision, and 0 otherwise."""
+    notes = [number for key, number in journal.steps.items() if key.startswith(_PARKED_KEY)]
+    return max(notes) if notes and f"{_RESOLVED_KEY}{max(notes)}" not in journal.steps else 0
+
+
 def _obstacle(task: Task, journal: Journal, note: int) -> str:
     if not has_changed(task):
         return "payload" if parked_reason(task) else "state"
-    notes = [number for key, number in journal.steps.items() if key.startswith(_PARKED_KEY)]
-    if not notes or f"{_RESOLVED_KEY}{max(notes)}" in journal.steps:
+    if not (latest := _open_note(journal)):
         return "no_note"
-    return "" if note == max(notes) else "outdated"
+    return "" if note == latest else "outdated"
+
+
+def _keep_in_advance(
+    ctx: Context, tables: JournalTables, task: Task, journal: Journal, command: ResolveTask
+) -> Rejected | Done:
+    """Add the entries that parking and resolving would have left. The task keeps its state, its
+    lease and its wait, unless it is already parked."""
+    if why := _obstacle_in_advance(tables, task, journal, command):
+        return _unresolvable(task, why)
+    number, note = journal.last + 1, command.foreseen.encode()
+    key = f"{_PARKED_KEY}foreseen;{number}"
+    if refused := check_room(ctx, tables, task, key, note):
+        return refused
+    task = tables.tasks.tasks.edit(task.serial)
+    # Replays ignore notes with the tokens of other tasks, which forks copy.
+    add_entry(ctx, tables, task, Entry(key, _STEP, note, task.token, 0, "", ctx.wall_ms))
+    decision = Entry(f"{_RESOLVED_KEY}{number}", _STEP, _KEEP, 0, 0, "", ctx.wall_ms)
+    add_entry(ctx, tables, task, decision)
+    if has_changed(task) and task.lease is None:
+        offer_again(ctx, tables.tasks, task)
+    else:
+        task.mod_revision = ctx.next_revision()
+    return Done(task.mod_revision)
+
+
+def _obstacle_in_advance(
+    tables: JournalTables, task: Task, journal: Journal, command: ResolveTask
+) -> str:
+    """A note stays valid while the journal only grows, because it refers to entries by number."""
+    if task.finished:
+        return "finished"
+    if task.token < task.serial:
+        return "not_started"
+    restart = tables.entries.get((task.serial, journal.steps.get(RESTART_KEY, 0)))
+    token = 0 if restart is None else restart.token
+    if token != command.restart_token or journal.last < command.journal_length:
+        return "moved"
+    for number in range(command.journal_length + 1, journal.last + 1):
+        entry = tables.entries[task.serial, number]
+        if entry.key.startswith(_RESOLVED_KEY) and entry.outcome != _KEEP:
+            return "moved"
+    # That worker may park the run again without a new note, which would leave nothing to resolve.
+    return "tried" if task.lease is not None and _open_note(journal) else ""
 
 
 def _is_discardable(entry: Entry | None) -> bool:
@@ -209,4 +305,7 @@ RESOLVE: Final = CommandSpec(
     validate=_validate,
     settle=_settle,
     cost=_cost,
+    grows=_is_foreseen,
+    continues=under_way,
+    trims=(Trim(_FORESEEN_LEVEL, _without_foreseen),),
 )
