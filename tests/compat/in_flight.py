@@ -3,7 +3,8 @@
     python -m tests.compat.in_flight COMMIT
 
 The release runs `record` with its own node, client and worker. The archives in data/ must never be
-recorded again, and their journals need the handlers here to stay as they are."""
+recorded again, and their journals need the handlers here to stay as they are. The other
+`in_flight_*` modules add the work that release 0.3.0 could not run."""
 
 from __future__ import annotations
 
@@ -34,12 +35,15 @@ from agentnode import (
 )
 from agentnode.sdk.connections import provided
 from coord.client import Client, Credentials, TaskState
+from coord.core.journal.queries import journal_of
+from coord.core.tasks.records import serial_of
 from coord.node.node import Hardware
 from coord.recovery.stopped import open_stopped
 from coord.security.tokens import TokenKind, new_token
 from tests.support.backups import Nodes, real_nodes
 from tests.support.old_build import extract
 from tests.support.secure_nodes import CLUSTER, Certificates
+from tests.support.waiting import eventually
 
 DATA = Path(__file__).with_name("data")
 DAY_MS = 86_400_000
@@ -161,9 +165,9 @@ async def serving(
 
 
 @asynccontextmanager
-async def working(client: Client) -> AsyncIterator[None]:
-    config = WorkerConfig(("work",), slots=16, lease_ttl_ms=600_000)
-    worker = Worker(client, RegistryRunner(agent.registry), config)
+async def working(client: Client, app: Agent = agent) -> AsyncIterator[None]:
+    config = WorkerConfig(tuple(app.registry.queues), slots=16, lease_ttl_ms=600_000)
+    worker = Worker(client, RegistryRunner(app.registry), config)
     running = asyncio.create_task(worker.run())
     try:
         yield
@@ -178,11 +182,12 @@ async def until(condition: Callable[[], Awaitable[bool]]) -> None:
             await asyncio.sleep(0.05)
 
 
-async def start_handlers(client: Client) -> dict[str, str]:
-    async def is_idle() -> bool:
-        queue = await client.queues.get("work")
-        return not queue.ready + queue.claimed + queue.scheduled
+async def is_idle(client: Client, name: str) -> bool:
+    queue = await client.queues.get(name)
+    return not queue.ready + queue.claimed + queue.scheduled
 
+
+async def start_handlers(client: Client) -> dict[str, str]:
     outage.add("provider")
     await client.boards.named("shared").set("old", ON_DISK)
     submits = {"order": order.submit(IN_A_BLOB), "dead": fragile.submit(ON_DISK)}
@@ -194,7 +199,7 @@ async def start_handlers(client: Client) -> dict[str, str]:
             await workflow.start(id=name)
         for name in ("cart/ann", "cart/bob"):
             await client.mailboxes.request(name, "tea")
-        await until(is_idle)
+        await until(lambda: is_idle(client, "work"))
     await client.workflows.pause("paused")
     await client.mailboxes.send("cart/bob", "milk")
     await client.schedules.put("hourly", every_ms=3_600_000, task=translate.spec("abc"))
@@ -239,22 +244,29 @@ async def store_data(client: Client) -> dict[str, Any]:
 
 async def record(folder: Path) -> None:
     """Write the directories n1 and backup, and facts.json with the ids of the work."""
+    # Release 0.3.0 runs the rest of this module in a rolling upgrade, and cannot import these.
+    from tests.compat import in_flight_frameworks, in_flight_level9
+
     admin = new_token(TokenKind.ACCESS)
     settings: Any = {"admin_token_hash": admin.secret_hash.hex(), "snapshot_entries": 100}
-    async with serving(folder, segment_bytes=1 << 20, **settings) as (nodes, connect):
-        await until(
-            lambda: asyncio.sleep(0, "guarded" in nodes.running[0].server.backend.state.settings)
-        )
+    settings |= {"segment_bytes": 1 << 20, "seal_after_ms": 200}
+    async with serving(folder, **settings) as (nodes, connect):
+        state = nodes.running[0].server.backend.state
+        await eventually(lambda: "guarded" in state.settings)
         async with connect(admin.text) as client:
             with provided(lambda: client):
                 facts: dict[str, Any] = await start_handlers(client)
+                facts |= await in_flight_level9.start(client, connect)
+                await in_flight_frameworks.start(client)
         async with connect(admin.text) as client:  # a session without the worker's offer
             while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
                 await client.kv.put("filler", b"")
             facts |= await start_plain_tasks(client) | await store_data(client)
             states = {task.state for task in await client.tasks.list()}
             assert states == {one for one in TaskState if one > 0}, states
-            await client.backups.create(folder / "backup")
+            idle = {serial_of(facts[name]) for name in ("order", "dead", "parent", "undecided")}
+            await eventually(lambda: idle <= set(journal_of(state).storage.sealed), 60)
+            await client.backups.create(folder / "backup", history=True)
             await nodes.stop()  # before the client releases anything
     with open_stopped(folder / "n1") as node:
         facts |= {"admin": admin.text, "digest": node.machine.digest(), "wall_ns": time.time_ns()}
@@ -265,7 +277,8 @@ def main(commit: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         build, out = extract(commit, Path(temporary)), Path(temporary, "out")
         (build.root / "tests/compat").mkdir()
-        shutil.copy(__file__, build.root / "tests/compat")
+        for module in Path(__file__).parent.glob("in_flight*.py"):
+            shutil.copy(module, build.root / "tests/compat")
         build.run("-c", f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))")
         with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
             for name in ("n1", "backup", "facts.json"):

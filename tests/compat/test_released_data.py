@@ -1,4 +1,4 @@
-"""This build opens the data directory and the backup of 0.3.0, and finishes their work.
+"""This build opens the data directory and the backup of each release, and finishes their work.
 
 `in_flight.py` recorded both. The node's calendar starts at the recording, so they do not age."""
 
@@ -7,16 +7,20 @@ from __future__ import annotations
 import json
 import tarfile
 import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
+from agentnode.sdk.connections import provided
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskHandle, TaskState
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.invariants import check_state
 from coord.core.journal.queries import journal_of
 from coord.core.machine import Machine
+from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.node.node import Hardware
 from coord.node.recovery.backups import restore_file
@@ -25,19 +29,26 @@ from coord.node.recovery.seed import Target
 from coord.node.recovery.stopped import open_stopped
 from tests.compat import in_flight, log_tool
 from tests.compat.in_flight import IN_A_BLOB, ON_DISK, serving, translate, until, working
+from tests.support.old_build import OLD_COMMITS, RELEASES
 from tests.support.secure_nodes import CLUSTER
 from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
-LEVEL = 8
 
 
-@pytest.fixture
-def facts(tmp_path: Path) -> Facts:
-    with tarfile.open(in_flight.DATA / "0.3.0.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+def unpack(release: str, folder: Path) -> Facts:
+    """Extract a recording. Return its facts, with the release's feature level."""
+    with tarfile.open(in_flight.DATA / f"{release}.tar.xz") as archive:
+        archive.extractall(folder, filter="data")
     in_flight.paid.clear()
-    return json.loads((tmp_path / "facts.json").read_text())
+    in_flight.outage.clear()
+    facts = json.loads((folder / "facts.json").read_text())
+    return facts | {"level": OLD_COMMITS[RELEASES[release]]}
+
+
+@pytest.fixture(params=["0.3.0", "0.4.0"])
+def facts(request: pytest.FixtureRequest, tmp_path: Path) -> Facts:
+    return unpack(request.param, tmp_path)
 
 
 class Clocks:
@@ -51,6 +62,37 @@ class Clocks:
     async def skip(self, client: Client, minutes: int) -> None:
         self._skipped_ns += minutes * 60 * 10**9
         await client.kv.put("filler", b"")  # only a log entry advances cluster time
+
+
+class Upgraded(NamedTuple):
+    client: Client  # an administrator's
+    connect: Callable[[str], Client]
+    state: State
+    clocks: Clocks
+
+
+@asynccontextmanager
+async def upgraded(
+    facts: Facts, folder: Path, source: str, raise_level: bool
+) -> AsyncIterator[Upgraded]:
+    """Run this build on the recording in `folder`. `source` is "directory" or "backup"."""
+    clocks = Clocks(facts["wall_ns"])
+    if source == "backup":
+        (file,) = (folder / "backup").glob("*.backup")
+        folder = folder / "restored"
+        restore_file(file, None, Target(folder / "n1", CLUSTER, "n1", True))
+    async with (
+        serving(folder, clocks.hardware, seal_after_ms=200) as (nodes, connect),
+        connect(facts["admin"]) as client,
+    ):
+        assert (await client.cluster.level()).level == facts["level"]
+        assert await client.cluster.resume() == (source == "backup")
+        if raise_level:
+            assert (await client.cluster.raise_level()).level == HIGHEST_LEVEL
+        state = nodes.running[0].server.backend.state
+        with provided(lambda: client):
+            yield Upgraded(client, connect, state, clocks)
+        check_state(state)
 
 
 def test_the_snapshot_and_the_log_give_the_state_of_the_release(
@@ -140,23 +182,12 @@ async def finish_handlers(client: Client, facts: Facts) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", [LEVEL, HIGHEST_LEVEL])
+@pytest.mark.parametrize("raise_level", [False, True])
 @pytest.mark.parametrize("source", ["directory", "backup"])
 async def test_the_work_of_the_release_finishes(
-    facts: Facts, tmp_path: Path, source: str, level: int
+    facts: Facts, tmp_path: Path, source: str, raise_level: bool
 ) -> None:
-    folder, clocks = tmp_path, Clocks(facts["wall_ns"])
-    if source == "backup":
-        folder = tmp_path / "restored"
-        (file,) = (tmp_path / "backup").glob("*.backup")
-        restore_file(file, None, Target(folder / "n1", CLUSTER, "n1", True))
-    async with (
-        serving(folder, clocks.hardware, seal_after_ms=200) as (nodes, connect),
-        connect(facts["admin"]) as client,
-    ):
-        assert (await client.cluster.level()).level == LEVEL
-        assert await client.cluster.resume() == (source == "backup")
-        assert (await client.cluster.raise_level(level)).level == level
+    async with upgraded(facts, tmp_path, source, raise_level) as (client, connect, state, clocks):
         await check_stored_data(client, facts)
         check = check_holders_are_replaced if source == "backup" else check_holders_continue
         await check(client, facts)
@@ -171,8 +202,8 @@ async def test_the_work_of_the_release_finishes(
                 await eve.workflows.decide(name, "editor", approve=True)
         await clocks.skip(client, 2)
         await finish_plain_work(client, facts)
-        sealed = journal_of(nodes.running[0].server.backend.state).storage.sealed
-        if level == LEVEL:
+        sealed = journal_of(state).storage.sealed
+        if state.level == 8:
             assert not sealed
         else:
             idle = {serial_of(facts[name]) for name in ("order", "dead", "parent")}
@@ -180,12 +211,14 @@ async def test_the_work_of_the_release_finishes(
         async with working(client):
             await finish_handlers(client, facts)
         assert in_flight.paid == []
-        check_state(nodes.running[0].server.backend.state)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", [LEVEL, HIGHEST_LEVEL])
-async def test_schedules_and_retention_continue(facts: Facts, tmp_path: Path, level: int) -> None:
+@pytest.mark.parametrize("raise_level", [False, True])
+async def test_schedules_and_retention_continue(
+    facts: Facts, tmp_path: Path, raise_level: bool
+) -> None:
+    level = HIGHEST_LEVEL if raise_level else facts["level"]
     clocks = Clocks(facts["wall_ns"] + 3_600 * 10**9)
 
     async def has_fired() -> bool:
@@ -198,7 +231,7 @@ async def test_schedules_and_retention_continue(facts: Facts, tmp_path: Path, le
         await client.cluster.raise_level(level)
         await until(has_fired)
         await clocks.skip(client, 61)
-        if level == LEVEL:
+        if level == 8:
             with pytest.raises(NotFoundError):
                 await client.tasks.retry(facts["dead"])
         else:
