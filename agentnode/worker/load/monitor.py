@@ -7,6 +7,7 @@ import threading
 import time
 from typing import Final, cast
 
+from agentnode.worker.load.blocking import BlockingDetector
 from agentnode.worker.load.meter import Meter, Usage
 from agentnode.worker.load.tuner import SlotTuner
 from agentnode.worker.worker import Worker
@@ -15,7 +16,9 @@ from coord.pb.session_pb2 import WorkerLoad
 
 _TUNING_PERIOD_S: Final = 0.5
 _REPORTING_PERIOD_S: Final = 3.0
-_PROBES: Final = 4  # of the event loop, per period
+# Probes of the event loop per period. They must be frequent enough to notice a blocking step.
+_TUNING_PROBES: Final = 4
+_REPORTING_PROBES: Final = 15
 _MAX_LAG_MS: Final = 86_400_000
 
 
@@ -28,6 +31,7 @@ class LoadMonitor:
         self._work = cast(Work, worker._work)
         self._tuner = SlotTuner() if auto_slots else None
         self._loop = asyncio.get_running_loop()
+        self._blocking = BlockingDetector()
         self._closed = threading.Event()
         self._answered = threading.Event()
         self._gone = 0  # tasks that had left or lent their slots when the period began
@@ -40,19 +44,20 @@ class LoadMonitor:
         self._answered.set()
 
     def _run(self) -> None:
-        pause_s = (_TUNING_PERIOD_S if self._tuner else _REPORTING_PERIOD_S) / _PROBES
+        probes = _TUNING_PROBES if self._tuner else _REPORTING_PROBES
+        pause_s = (_TUNING_PERIOD_S if self._tuner else _REPORTING_PERIOD_S) / probes
         meter = Meter(time.monotonic())
         try:
             while True:
                 lag_s = 0.0
-                for _ in range(_PROBES):
+                for _ in range(probes):
                     self._answered.clear()
                     if self._closed.wait(pause_s):
                         return
                     asked_s = time.monotonic()
                     self._loop.call_soon_threadsafe(self._answered.set)
-                    self._answered.wait()
-                    lag_s += (time.monotonic() - asked_s) / _PROBES
+                    self._blocking.wait(self._answered)
+                    lag_s += (time.monotonic() - asked_s) / probes
                 self._loop.call_soon_threadsafe(self.record, meter.measure(time.monotonic()), lag_s)
         except RuntimeError:
             if not self._loop.is_closed():
