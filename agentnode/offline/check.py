@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
@@ -91,6 +92,7 @@ class Check:
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
+        self.report.warnings += nondeterminism_warnings(self.registry)
         total, running = await self._count(), set[asyncio.Future[None]]()
 
         async def until_at_most(count: int) -> None:

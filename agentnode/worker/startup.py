@@ -1,13 +1,16 @@
-"""A worker's first contact. It gives up on a cluster that is down, but waits for a busy one:
-exiting and restarting would only add to the load."""
+"""A worker's start. It gives up on a cluster that is down, but waits for a busy one: exiting and
+restarting would only add to the load."""
 
 from __future__ import annotations
 
 import asyncio
+import functools
 from typing import Final
 
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
+from agentnode.handler.registry import Registry
 from coord.client import Client
 from coord.client.transport.retry import Deadline
 
@@ -42,3 +45,15 @@ def keeps_waiting(client: object, last_error: CoordError | None) -> bool:
         return False
     get_logger("agentnode.worker").warning("the cluster is busy; still registering")
     return True
+
+
+def warn_of_nondeterminism(registry: Registry | None) -> None:
+    """Log the handlers that read the clock or a random source outside their steps."""
+    for text in nondeterminism_warnings(registry) if registry is not None else ():
+        _warn_once(text)
+
+
+@functools.lru_cache(1_000)
+def _warn_once(text: str) -> None:
+    """A notebook or a test starts many workers for the same handlers."""
+    get_logger("agentnode.worker").warning(text)

@@ -51,7 +51,7 @@ from agentnode.worker.mailbox_agents import declare_agents
 from agentnode.worker.offer import Offer
 from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
-from agentnode.worker.startup import RETRY_S, keeps_waiting
+from agentnode.worker.startup import RETRY_S, keeps_waiting, warn_of_nondeterminism
 from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
 from coord.client import Client
@@ -194,6 +194,7 @@ class Worker:
         Raises WorkerRefusedError if the cluster rejects the worker, and ClusterUnreachableError if
         no node responds within `connect_timeout_ms` at startup.
         """
+        warn_of_nondeterminism(getattr(self._runner, "registry", None))
         with running_as(self._version):
             await self._run()
 

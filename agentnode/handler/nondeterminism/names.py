@@ -1,0 +1,171 @@
+"""The source of a function, and what the names in it refer to. No code of the user runs here."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import functools
+import inspect
+import linecache
+import sys
+import warnings
+from collections import defaultdict
+from collections.abc import Iterator
+from types import ClassMethodDescriptorType, FunctionType, MethodType, ModuleType
+from typing import Final, NamedTuple
+
+from agentnode.handler.current import current_context
+
+Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+CONTEXT: Final = object()  # stands for the handler's context
+_CONTEXT_TYPES: Final = ("Context", "TaskContext", "AsyncTaskContext")
+_MAX_ALIASES: Final = 8  # in a chain of assignments
+
+
+class Instance(NamedTuple):
+    """Stands for an object that the function creates."""
+
+    of: type
+
+
+class Function:
+    """A function's definition. `outer` is the function that contains it, or else the function
+    object, which has its closure and globals. `owner` is the value of its first parameter."""
+
+    def __init__(
+        self, node: Definition, outer: Function | FunctionType, owner: object = None
+    ) -> None:
+        self.node, self._outer = node, outer
+        self.file: str = outer.file if isinstance(outer, Function) else outer.__code__.co_filename
+        self._bindings: dict[str, list[object]] = defaultdict(list)
+        signature = node.args
+        self.parameters = [*signature.posonlyargs, *signature.args, *signature.kwonlyargs]
+        for at, one in enumerate(
+            filter(None, [*self.parameters, signature.vararg, signature.kwarg])
+        ):
+            self.bind(one.arg, CONTEXT if _is_context(one) else None if at else owner)
+        self.nodes = list(_own_nodes(node))
+        self._bind_variables()
+
+    def bind(self, name: str, value: object) -> None:
+        """Declare what a parameter refers to."""
+        self._bindings[name] = [value]
+
+    @property
+    def takes_context(self) -> bool:
+        return any(self._bindings[one.arg] == [CONTEXT] for one in self.parameters)
+
+    def _bind_variables(self) -> None:
+        values: dict[ast.AST, ast.expr | None] = {}
+        for node in self.nodes:
+            match node:
+                case ast.Assign(targets=[target]) | ast.AnnAssign(target=target):
+                    values[target] = node.value
+                case ast.Name(ctx=ast.Store()):
+                    self._bindings[node.id].append(values.get(node))
+                case ast.FunctionDef() | ast.AsyncFunctionDef():
+                    self._bindings[node.name].append(node)
+                case ast.ClassDef():
+                    self._bindings[node.name].append(None)
+                case ast.Import():
+                    for one in node.names:
+                        name = one.name if one.asname else one.name.partition(".")[0]
+                        self._bindings[one.asname or name].append(sys.modules.get(name))
+                case ast.ImportFrom():
+                    module = None if node.level else sys.modules.get(node.module or "")
+                    for one in node.names:
+                        self._bindings[one.asname or one.name].append(member(module, one.name))
+
+    def resolve(self, node: ast.AST, depth: int = 0) -> object:
+        """Return what an expression refers to, or None if only running the code would show it."""
+        if depth > _MAX_ALIASES:
+            return None
+        match node:
+            case ast.Name():
+                return self._look_up(node.id, depth)
+            case ast.Attribute():
+                return member(self.resolve(node.value, depth), node.attr)
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.Lambda():
+                return Function(node, self)
+            case ast.Call():
+                called = self.resolve(node.func, depth)
+                if called is current_context:
+                    return CONTEXT
+                return Instance(called) if issubclass(type(called), type) else None  # type: ignore[arg-type]
+        return None
+
+    def _look_up(self, name: str, depth: int) -> object:
+        if name in self._bindings:
+            first, *others = self._bindings[name]
+            if others:
+                return None
+            return self.resolve(first, depth + 1) if issubclass(type(first), ast.AST) else first  # type: ignore[arg-type]
+        outer = self._outer
+        if isinstance(outer, Function):
+            return outer._look_up(name, depth)
+        if name not in outer.__code__.co_freevars:
+            return outer.__globals__.get(name)
+        with contextlib.suppress(ValueError):  # the variable is not assigned yet
+            return (outer.__closure__ or ())[outer.__code__.co_freevars.index(name)].cell_contents
+        return None
+
+
+def member(owner: object, name: str) -> object:
+    """Return an attribute, without running a property or `__getattr__`."""
+    if owner is None or owner is CONTEXT:
+        return None
+    if issubclass(type(owner), ModuleType):
+        return inspect.getattr_static(owner, name, None)
+    is_class = issubclass(type(owner), type)
+    kind: type = owner.of if type(owner) is Instance else owner if is_class else type(owner)  # type: ignore[assignment]
+    found = inspect.getattr_static(kind if type(owner) is Instance else owner, name, None)
+    if type(found) in (classmethod, staticmethod, ClassMethodDescriptorType):
+        return found.__get__(None, kind)
+    if is_class or inspect.getattr_static(kind, name, None) is not found:
+        return found
+    if type(found) is FunctionType:
+        return MethodType(found, owner)
+    is_builtin = type(found) is type(str.join) and type(owner) is not Instance
+    return found.__get__(owner) if is_builtin else found
+
+
+def definition_of(function: FunctionType) -> Definition | None:
+    """Return a function's syntax tree, or None if its source is not available."""
+    code = function.__code__
+    source = "".join(linecache.getlines(code.co_filename, function.__globals__))
+    return _definitions(source).get((code.co_name, code.co_firstlineno))
+
+
+@functools.lru_cache(32)
+def _definitions(source: str) -> dict[tuple[str, int], Definition]:
+    try:
+        with warnings.catch_warnings(action="ignore"):  # the import has reported them
+            tree = ast.parse(source)
+    except (SyntaxError, ValueError):
+        return {}
+    found: dict[tuple[str, int], Definition] = {}
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            found[node.name, min(one.lineno for one in (node, *node.decorator_list))] = node
+        elif isinstance(node, ast.Lambda):
+            found.setdefault(("<lambda>", node.lineno), node)
+    return found
+
+
+def _own_nodes(function: Definition) -> Iterator[ast.AST]:
+    """Yield the nodes that run when a function is called, each before its children. Of an inner
+    function, only the default values do."""
+    body = function.body
+    pending: list[ast.AST] = [*reversed(body)] if isinstance(body, list) else [body]
+    while pending:
+        yield (node := pending.pop())
+        if isinstance(node, Definition):
+            pending += filter(None, [*node.args.defaults, *node.args.kw_defaults])
+        elif not isinstance(node, ast.ClassDef):
+            pending += reversed(list(ast.iter_child_nodes(node)))
+
+
+def _is_context(parameter: ast.arg) -> bool:
+    written = "" if parameter.annotation is None else ast.unparse(parameter.annotation)
+    return parameter.arg == "ctx" or written.strip("'").rpartition(".")[2] in _CONTEXT_TYPES
