@@ -1,26 +1,100 @@
-"""The stored form of the values that durable calls return."""
+"""The stored form of the values that durable calls return.
+
+A value that does not match its annotation may have been paid for, so it is recorded too:
+
+    {"$mismatch": [PROBLEM, FINGERPRINT], "value": VALUE}
+
+Reading that is an error until the annotation is corrected. If validation would accept the value but
+change it, FINGERPRINT identifies the annotation that must not read it."""
 
 from __future__ import annotations
 
 import functools
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from types import FunctionType
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from agentnode.base.outcome import text_of
 from agentnode.base.ports import JournalEntry
+from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode
 from agentnode.errors import PermanentError
 from coord.client.serializer.annotations import annotation_of, written_annotations
+from coord.client.serializer.plain import to_json
+from coord.client.serializer.typed import ValidationError, write_unchecked
+
+MISMATCH: Final = object()
+"""Stands for a value that does not match its annotation. Record the outcome, and then decode it to
+raise the error."""
 
 _BYTES: Final = b"\0"  # precedes an outcome that is not JSON
+_MISMATCH_START: Final = b'{"$mismatch":['
+_MISMATCH_BYTES: Final = len(_MISMATCH_START)
 _MAX_CACHED: Final = 1_024
 
 # Both are keyed by the identity of objects that their values keep alive.
 _value_types: dict[int, ValueType] = {}
 _return_types: dict[tuple[int, int], tuple[Any, object]] = {}
+
+
+class _Call(Protocol):
+    @property
+    def identity(self) -> str: ...
+
+    @property
+    def span_name(self) -> str: ...
+
+    @property
+    def returns(self) -> Any: ...
+
+
+def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
+    """Return an outcome as it is stored, and as every run will see it, which may be `MISMATCH`.
+    Raises PermanentError if it cannot be stored."""
+    returns, name = call.returns, call.identity
+    if isinstance(value, bytes):
+        data = encode_outcome(value, returns, name)
+    else:
+        data = encode(value, repr(name), functools.partial(_write_or_keep, returns))
+    try:
+        seen = decode_outcome(data, returns, name)
+    except PermanentError:
+        return data, MISMATCH
+    if returns is Any and seen != value and (change := next(_changes(value, seen), "")):
+        warn_once_per_process(
+            f"{call.span_name!r} has no return annotation, so {change}. Annotate its return type to"
+            " get the value unchanged; for a lambda or a built-in, write a function"
+        )
+    return data, seen
+
+
+def _changes(value: object, seen: object) -> Iterator[str]:
+    """Describe the parts of a value that have become strings, which is easy to overlook."""
+    if type(seen) is str and not isinstance(value, str):
+        yield f"a value of type {type(value).__name__} in its outcome becomes a string"
+    elif isinstance(value, Mapping) and type(seen) is dict:
+        for key in value:
+            if not isinstance(key, str):
+                yield f"keys of type {type(key).__name__} in its outcome become strings"
+        for one, other in zip(value.values(), seen.values(), strict=False):
+            yield from _changes(one, other)
+    elif isinstance(value, list | tuple | set | frozenset) and type(seen) is list:
+        for one, other in zip(value, seen, strict=False):
+            yield from _changes(one, other)
+
+
+def _write_or_keep(returns: Any, value: Any) -> bytes:
+    kind = _value_type(returns)
+    if hasattr(value, "__next__"):
+        value = [*value]  # an iterator may have to be written twice
+    try:
+        return kind.write_json(value) if returns is Any else kind.write(value, complete=True)
+    except Exception as error:  # a user's validator or serializer may raise anything
+        fingerprint = "" if isinstance(error, ValidationError) else kind.fingerprint
+        about = to_json([text_of(error), fingerprint])
+    return b'{"$mismatch":%b,"value":%b}' % (about, write_unchecked(value))
 
 
 def encode_outcome(value: object, returns: Any, name: str) -> bytes:
@@ -44,13 +118,15 @@ def _value_type(returns: Any) -> ValueType:
 
 def _write(returns: Any, value: object) -> bytes:
     try:
-        return _value_type(returns).write(value)
+        return _value_type(returns).write(value, complete=True)
     except ValueError as error:
         raise ValueError(f"it does not match its return annotation: {error}") from None
 
 
 def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
     """Return a stored outcome as the declared type. Raises PermanentError if it does not fit."""
+    if data[:_MISMATCH_BYTES] == _MISMATCH_START:
+        return _read_mismatch(data, returns, name)
     if returns is Any or data[:1] == _BYTES:
         return stored(data)
     try:
@@ -59,6 +135,21 @@ def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
         raise PermanentError(
             f"the outcome of {name!r} does not match its return annotation: {text_of(error)}"
         ) from None
+
+
+def _read_mismatch(data: bytes, returns: Any, name: str) -> Any:
+    kind, found = _value_type(returns), json.loads(data)
+    problem, fingerprint = found["$mismatch"]
+    if fingerprint != kind.fingerprint:
+        try:
+            return kind.receive(to_json(found["value"]))
+        except ValueError as error:
+            problem = text_of(error)
+    raise PermanentError(
+        f"the outcome of {name!r} does not match its return annotation: {problem}. The outcome is"
+        " recorded, so correct the annotation and retry the task. If the value itself is wrong,"
+        " give the call a new key= to run it again"
+    )
 
 
 def stored(data: bytes) -> Any:

@@ -12,7 +12,7 @@ from functools import cached_property
 from inspect import Parameter, Signature
 from typing import Any
 
-from agentnode.base.values import ValueType
+from agentnode.base.values import UNUSABLE, ValueType
 from agentnode.handler.registry import Arguments
 from coord.client import PayloadForm
 from coord.client.serializer.plain import is_record
@@ -33,6 +33,14 @@ class PayloadReader:
             kind.check()
         if len(self._types) > 1:
             self._named_type.check()
+
+    @property
+    def has_factories(self) -> bool:
+        """True if reading may generate a default."""
+        try:
+            return bool(self._types) and self._named_type.has_factories
+        except UNUSABLE:  # an argument that arrives in parts does not need this type
+            return True
 
     def read(self, payload: bytes, form: int) -> Arguments:
         """Return the arguments. Raises ValueError if the function does not take them."""

@@ -162,6 +162,11 @@ class TaskSignature:
         """True if the payload is bytes, and not JSON."""
         return self._single is not None and self._types[self._single.name].is_raw
 
+    @cached_property
+    def has_factories(self) -> bool:
+        """True if reading the arguments may generate a default."""
+        return self._reader.has_factories
+
     def check(self) -> None:
         self._reader.check()
         self.result_type.check()
@@ -234,7 +239,7 @@ class TaskSignature:
     def result(self, value: object) -> bytes:
         if isinstance(value, bytes) and not self.result_type.is_raw:
             raise TypeError("a function that returns bytes must be annotated with `-> bytes`")
-        return self.result_type.write(value)
+        return self.result_type.write(value, complete=True)
 
     def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
         return Payload(self.payload(self.given(args, kwargs)), self.payload_form)

@@ -14,6 +14,10 @@ SECRETS: Final = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
 
 _T = TypeVar("_T")
 _MAX_DEPTH: Final = 32
+_REMEDIES: Final[Mapping[type, str]] = {
+    float: "None or a string",
+    bytes: "a model or dataclass with a `bytes` field, and name it in the annotation",
+}
 
 
 class FieldError(ValueError):
@@ -62,9 +66,9 @@ def plain_json(value: object, depth: int = 0) -> bytes:
         return to_json(value)
     except Exception as error:
         if depth < _MAX_DEPTH:
-            for step, part in _parts(value):
+            for step, part in parts_of(value):
                 within(step, plain_json, part, depth + 1)
-        remedy = "None or a string" if isinstance(value, float) else "plain data or a model"
+        remedy = _REMEDIES.get(type(value), "plain data or a model")
         raise FieldError(f"has no JSON form ({error}): use {remedy}") from error
 
 
@@ -72,10 +76,11 @@ def has_secret(value: object, depth: int = 0) -> bool:
     """Return whether a value is or contains a secret."""
     if isinstance(value, SECRETS):
         return True
-    return depth < _MAX_DEPTH and any(has_secret(one, depth + 1) for _, one in _parts(value))
+    return depth < _MAX_DEPTH and any(has_secret(one, depth + 1) for _, one in parts_of(value))
 
 
-def _parts(value: Any) -> Iterable[tuple[object, object]]:
+def parts_of(value: Any) -> Iterable[tuple[object, object]]:
+    """Return the items, entries or fields of a value, each with its index, key or name."""
     if isinstance(value, Mapping):
         return value.items()
     if isinstance(value, list | tuple):

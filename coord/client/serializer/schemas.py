@@ -12,7 +12,9 @@ from typing import Any, Final, TypeAlias
 
 from pydantic_core import SchemaValidator
 
+from coord.client.serializer.binary import Binary
 from coord.client.serializer.records import Field, NamedItems, Record, Root
+from coord.client.serializer.responses import Named, Parsed, is_response_class, type_arguments
 from coord.client.serializer.shapes import (
     ANYTHING,
     MISSING,
@@ -52,9 +54,13 @@ _INNER: Final = {
 
 
 class Shapes:
-    """The shapes of one annotation. `root` is that of the whole value."""
+    """The shapes of one annotation. `root` is that of the whole value.
 
-    def __init__(self, schema: Schema) -> None:
+    With `by_class`, which returns the JSON data of a value without an annotation, they write the
+    marked forms: bytes as base64, and response models with the names of their classes."""
+
+    def __init__(self, schema: Schema, by_class: Callable[[object], Any] | None = None) -> None:
+        self._by_class = by_class
         self._definitions = {one["ref"]: one for one in schema.get("definitions", ())}
         self._referenced: dict[str, Wrapper] = {}
         self.root = self._shape(schema.get("schema", _ANY) if self._definitions else schema)
@@ -88,6 +94,8 @@ class Shapes:
             return Choice(validate, [self._shape(one) for one in _members(schema)])
         if kind in _RECORDS:
             return self._record(schema, validate)
+        if kind == "bytes" and self._by_class is not None:
+            return Binary(validate)
         return self._collection(schema, validate) or Shape(validate, plain=kind in _PLAIN)
 
     def _collection(self, schema: Schema, validate: _Validate) -> Shape | None:
@@ -139,6 +147,11 @@ class Shapes:
             for name, one in named
         ]
         extra = inner.get("extra_behavior") or config.get("extra_fields_behavior") or "ignore"
+        if is_response_class(cls):
+            if self._by_class is not None:
+                return Named(validate, cls, fields, self._by_class)
+            if type_arguments(cls):
+                return Parsed(validate, cls, fields, extra)
         return Record(validate, cls, fields, extra)
 
     def _validator(self, schema: Schema) -> _Validate:

@@ -18,7 +18,7 @@ import pydantic_core
 
 from coord.client.serializer.plain import SECRETS, FieldError, is_record, plain_json, within
 
-_CHANGED: Final = (
+CHANGED: Final = (
     "would arrive changed: make its validators and serializers reverse each other, or give it a"
     " type that JSON can hold"
 )
@@ -79,14 +79,14 @@ class Shape:
 
     def _check(self, sent: Any, got: Any, mode: Mode) -> None:
         if isinstance(sent, float) and not math.isfinite(sent) and got is None:
-            raise FieldError(_CHANGED)
+            raise FieldError(CHANGED)
         if mode.converted or _equal(sent, got):
             return
         if type(sent) is type(got):
             if _is_comparable(sent):
-                raise FieldError(_CHANGED)
+                raise FieldError(CHANGED)
         elif got is None or self.holds(sent) or (type(sent), type(got)) == (int, float):
-            raise FieldError(_CHANGED)
+            raise FieldError(CHANGED)
 
     def _exact(self, value: Any) -> Any:
         plain_json(value)
@@ -109,7 +109,7 @@ class Anything(Shape):
         except ValueError:
             form = MISSING
         if form != got:
-            raise FieldError(_CHANGED)
+            raise FieldError(CHANGED)
 
     def exact(self, value: Any) -> Any:
         return self._exact(value)
@@ -140,7 +140,7 @@ class Items(Shape):
             for (index, shape, one), other in zip(self.parts(sent), got, strict=False):
                 within(index, shape.check, one, other, mode)
         elif not mode.converted:
-            raise FieldError(_CHANGED)
+            raise FieldError(CHANGED)
 
     def _check_set(self, sent: Collection[Any], got: Set[Any], mode: Mode) -> None:
         """Compare each item with its equal. Items that were converted have none."""
@@ -249,7 +249,7 @@ class Nullable(Wrapper):
         if sent is None and got is None:
             return
         if sent is None and not mode.converted:
-            raise FieldError(_CHANGED)
+            raise FieldError(CHANGED)
         self.inner.check(sent, got, mode)
 
     def exact(self, value: Any) -> Any:
@@ -304,7 +304,7 @@ def _check_any(candidates: Iterable[tuple[Shape, Any]], sent: Any, mode: Mode) -
             first = first or error
         else:
             return
-    raise first or FieldError(_CHANGED)
+    raise first or FieldError(CHANGED)
 
 
 def _equal(one: Any, other: Any) -> bool:

@@ -2,12 +2,14 @@
 
 A value is written in its usual JSON form and read back. Only if that would change it is it written
 in another form: one with the aliases that the reader expects, with secrets and with excluded
-fields, or the one that the serializers in its annotation produce.
+fields, or the one that the serializers in its annotation produce. The last resort is a *marked*
+form, which pydantic alone cannot read: see `binary` and `responses`.
 """
 
 from __future__ import annotations
 
 import functools
+import hashlib
 import json
 import logging
 from collections.abc import Iterator, Mapping
@@ -18,16 +20,27 @@ from typing import Any, Final
 import pydantic
 import pydantic_core
 
+from coord.client.serializer.binary import BASE64, bytes_form
+from coord.client.serializer.generated import Generated, generating
 from coord.client.serializer.plain import (
     SECRETS,
     FieldError,
     has_secret,
     is_record,
+    parts_of,
     plain_json,
     to_json,
     within,
 )
+from coord.client.serializer.readers import (
+    BRANCHES,
+    build_reader,
+    has_factory,
+    has_marked_form,
+    nodes_of,
+)
 from coord.client.serializer.records import Record, origin
+from coord.client.serializer.responses import CLASS, is_response_class, named_form
 from coord.client.serializer.schemas import Shapes
 from coord.client.serializer.shapes import MISSING, Choice, Mode, Shape, Wrapper
 
@@ -37,6 +50,8 @@ UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
 _SCALARS: Final = frozenset({str, int, bool, float, type(None)})
 _MASK: Final = "**********"
 _MASK_JSON: Final = json.dumps(_MASK).encode()
+_BASE64_JSON: Final = json.dumps(BASE64).encode()
+_CLASS_JSON: Final = json.dumps(CLASS).encode()
 _FIRST: Final = Mode()
 _AGAIN: Final = Mode(rewritten=True)
 
@@ -50,10 +65,43 @@ class _Compiled:
 
     def __init__(self, annotation: Any) -> None:
         self.adapter: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(annotation)
+        self._readers: dict[tuple[bool, bool], pydantic_core.SchemaValidator] = {}
 
     @cached_property
     def shape(self) -> Shape:
-        return Shapes(self.adapter.core_schema).root
+        return Shapes(self._schema).root
+
+    @cached_property
+    def marked_shape(self) -> Shape:
+        return Shapes(self._schema, _data_by_class).root
+
+    @cached_property
+    def has_marked_forms(self) -> bool:
+        return any(map(has_marked_form, nodes_of(self._schema)))
+
+    @cached_property
+    def has_factories(self) -> bool:
+        return any(map(has_factory, nodes_of(self._schema)))
+
+    @cached_property
+    def fingerprint(self) -> str:
+        parts = [
+            (one.get("type"), one.get("name"), getattr(one.get("cls"), "__name__", ""), names)
+            for one in nodes_of(self._schema)
+            for names in [[*one["fields"]] if isinstance(one.get("fields"), dict) else []]
+        ]
+        return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+
+    def reader(self, *, marked: bool, generated: bool) -> pydantic_core.SchemaValidator:
+        if (marked, generated) not in self._readers:
+            lax = functools.partial(ValueType, strict=False)
+            built = build_reader(self._schema, lax, marked=marked, generated=generated)
+            self._readers[marked, generated] = built
+        return self._readers[marked, generated]
+
+    @property
+    def _schema(self) -> Any:
+        return dict(self.adapter.core_schema)  # with `defer_build`, it is a lazy mapping
 
 
 @functools.lru_cache(1_024)
@@ -75,15 +123,30 @@ class ValueType:
         """True for bytes, which are not JSON."""
         return self.annotation is bytes
 
+    @property
+    def has_factories(self) -> bool:
+        """True if reading may generate a default."""
+        return not self.is_raw and self._compiled.has_factories
+
+    @property
+    def fingerprint(self) -> str:
+        """A digest of the annotation's types, classes and fields."""
+        return self._compiled.fingerprint
+
     def check(self) -> None:
         """Raise one of `UNUSABLE` if the annotation cannot be used."""
         _ = self.is_raw or self._compiled
 
-    def write(self, value: object) -> bytes:
+    def write(self, value: object, *, complete: bool = False) -> bytes:
         """Return the data that `read` turns into this value. Raises a ValueError or TypeError that
-        names the field and the remedy if there is none."""
+        names the field and the remedy if there is none.
+
+        `complete` adds the defaults that the reader would generate, as when a dict stands for a
+        model, so that every read gives the same value."""
         if not self.is_raw:
-            return self.write_json(value)
+            data = self.write_json(value)
+            may_lack = complete and type(value) not in _SCALARS and self._compiled.has_factories
+            return self._completed(data) if may_lack else data
         if not isinstance(value, bytes):
             raise TypeError(f"bytes are expected, not {type(value).__name__}")
         return memoryview(value).tobytes()  # of a subclass, too, only the bytes
@@ -104,13 +167,30 @@ class ValueType:
         try:
             return self._verified(value, to_json(value), _FIRST)
         except (ValueError, TypeError):
+            pass
+        try:
             return self._rewritten(value)
+        except (ValueError, TypeError):
+            if not self._compiled.has_marked_forms:
+                raise
+        return self._exact(value, self._compiled.marked_shape)
+
+    def _completed(self, data: bytes) -> bytes:
+        token = generating.set(generated := Generated({}))
+        try:
+            value = self.read_json(data)
+        finally:
+            generating.reset(token)
+        if generated.has_new:
+            with suppress(ValueError, TypeError):  # its validators may change it a second time
+                return self.write_json(value)
+        return data
 
     def read(self, data: bytes) -> Any:
         """Return the value. Raises a ValueError that says where the data does not match.
 
         No data stands for JSON null."""
-        return data if self.is_raw else self._read_json(data)
+        return data if self.is_raw else self.read_json(data)
 
     def receive(self, data: bytes) -> Any:
         """Do the same as `read` for data whose sender did not know this annotation. Raises a
@@ -124,26 +204,39 @@ class ValueType:
     def _rewritten(self, value: object) -> bytes:
         compiled = self._compiled
         try:
-            return self._verified(value, plain_json(compiled.shape.exact(value)), _AGAIN)
-        except RecursionError:
-            raise FieldError("is circular or nested too deeply: flatten it") from None
-        except (ValueError, TypeError) as error:
+            return self._exact(value, compiled.shape)
+        except (ValueError, TypeError):
             with suppress(ValueError, TypeError):
                 data = compiled.adapter.dump_json(
                     value, by_alias=True, round_trip=True, warnings=False
                 )
                 return self._verified(value, to_json(pydantic_core.from_json(data)), _AGAIN)
-            if isinstance(error, ValidationError):
-                raise ValidationError(f"{error}: fix the value or its annotation") from None
             raise
 
-    def _verified(self, value: object, data: bytes, mode: Mode) -> bytes:
-        self._compiled.shape.check(value, self._read_json(data), mode)
+    def _exact(self, value: object, shape: Shape) -> bytes:
+        try:
+            data = plain_json(shape.exact(value))
+            shape.check(value, self.read_json(data), _AGAIN)
+        except RecursionError:
+            raise FieldError("is circular or nested too deeply: flatten it") from None
+        except ValidationError as error:
+            raise ValidationError(f"{error}: fix the value or its annotation") from None
         return data
 
-    def _read_json(self, data: bytes) -> Any:
+    def _verified(self, value: object, data: bytes, mode: Mode) -> bytes:
+        self._compiled.shape.check(value, self.read_json(data), mode)
+        return data
+
+    def read_json(self, data: bytes) -> Any:
+        """Do the same as `read`, but read bytes as JSON too."""
+        compiled = self._compiled
+        marked = (_BASE64_JSON in data or _CLASS_JSON in data) and compiled.has_marked_forms
+        generated = compiled.has_factories and generating.get() is not None
+        reader: Any = compiled.adapter
+        if marked or generated:
+            reader = compiled.reader(marked=marked, generated=generated)
         try:
-            return self._compiled.adapter.validate_json(data or b"null", strict=self._strict)
+            return reader.validate_json(data or b"null", strict=self._strict)
         except pydantic.ValidationError as error:
             raise ValidationError(_first_problem(error)) from None
 
@@ -192,6 +285,39 @@ def _by_class(value: Any) -> Any:
     return value
 
 
+def _data_by_class(value: object) -> Any:
+    return pydantic_core.from_json(write_by_class(value))
+
+
+def write_unchecked(value: object) -> bytes:
+    """Return JSON with all that a value holds, for an annotation that is not known yet. Raises
+    FieldError if a part has no JSON form."""
+    try:
+        return plain_json(_unchecked(value))
+    except RecursionError:
+        raise FieldError("is circular or nested too deeply: flatten it") from None
+
+
+def _unchecked(value: Any) -> Any:
+    if isinstance(value, Iterator):
+        raise FieldError("is an iterator, which can be read only once: pass a list")
+    if isinstance(value, SECRETS):
+        return _unchecked(value.get_secret_value())
+    if isinstance(value, bytes | bytearray):
+        return bytes_form(value)
+    if is_response_class(type(value)):
+        return named_form(value, _unchecked)
+    if is_record(value):
+        with suppress(*UNUSABLE, ValueError):
+            return pydantic_core.from_json(ValueType(type(value)).write(value))
+        value = value.root if isinstance(value, pydantic.RootModel) else dict(parts_of(value))
+    if isinstance(value, Mapping):
+        return {key: within(key, _unchecked, one) for key, one in value.items()}
+    if isinstance(value, list | tuple | set | frozenset):
+        return [within(index, _unchecked, one) for index, one in enumerate(value)]
+    return value
+
+
 def _refuse_guesses(shape: Shape, value: Any) -> None:
     if isinstance(value, SECRETS) and value.get_secret_value() in (_MASK, _MASK.encode()):
         raise FieldError("is a masked secret: annotate it in the function that returns it")
@@ -227,5 +353,6 @@ def _refuse_twin(member: Shape, value: object) -> None:
 
 def _first_problem(error: pydantic.ValidationError) -> str:
     problem = error.errors(include_url=False, include_input=False)[0]
-    where = json.dumps([str(part) for part in problem["loc"]]) if problem["loc"] else ""
+    path = [str(part) for part in problem["loc"] if part not in BRANCHES]
+    where = json.dumps(path) if path else ""
     return f"{problem['msg']}{' at ' + where if where else ''}"
