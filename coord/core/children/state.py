@@ -32,7 +32,7 @@ class ChildTables:
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.family.links, self.family.jobs]
+        return [self.family.links, self.family.jobs, self.family.unlinked]
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
@@ -41,8 +41,9 @@ def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
 
 
 def tables_size(tables: ChildTables) -> int:
-    """Return the bytes of the links and jobs."""
-    return (len(tables.family.links) + len(tables.family.jobs)) * _ROW_BYTES
+    """Return the bytes of all rows."""
+    family = tables.family
+    return (family.links.size + family.jobs.size + family.unlinked.size) * _ROW_BYTES
 
 
 def check(state: State) -> None:
@@ -51,6 +52,9 @@ def check(state: State) -> None:
     family = tables.family
     unused = not len(family.links) and not len(family.jobs)
     invariant(unused or state.level >= CHILDREN_LEVEL, "children came with level 8", state.level)
+    for serial in family.unlinked:
+        is_unlinked = serial in state.tasks and serial not in family.links
+        invariant(is_unlinked, "inherited labels go with their task", serial)
     by_parent: dict[int, list[int]] = {}
     for child, link in family.links.items():
         by_parent.setdefault(link.parent, []).append(child)

@@ -38,6 +38,7 @@ from coord.core.tasks.declared.options import with_keys_of
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.lifecycle.admitting import Submitted, admit
+from coord.core.tasks.lifecycle.inheriting import note_inherited
 from coord.core.tasks.lifecycle.origins import Kind, Origin
 from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
@@ -123,7 +124,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     refused = refused or _check_approvals(ctx, tables, source, command.after)
     if refused is not None:
         return refused
-    token = source.token
+    token, inherited = source.token, tables.tasks.family.inherited_by(source.serial)
     baggage = only_baggage(source.trace)
     origin = Origin(Kind.FORK, trace=merged_trace(ctx.level, command.trace, baggage))
     spec = _spec(ctx, source, command)
@@ -134,6 +135,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     if isinstance(submitted, Rejected) or submitted.tasks[0][2]:
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])
+    note_inherited(ctx, tables.tasks, fork.serial, inherited)
     if command.payload is None:
         pass_on(blobs, source.serial, fork.serial, fork.payload, PAYLOAD)
     take_upload(ctx, blobs, command.payload, fork.serial, PAYLOAD)

@@ -67,12 +67,16 @@ class FamilyJob(NamedTuple):
 class Family:
     """The links, and the jobs that are still to be done."""
 
-    __slots__ = ("children", "jobs", "links")
+    __slots__ = ("children", "jobs", "links", "unlinked")
 
     def __init__(self) -> None:
         self.links: Table[int, Link] = Table("children", _encode_link, _decode_link, place=600)
         self.jobs: Table[int, FamilyJob] = Table(
             "children_jobs", _encode_job, _decode_job, place=610
+        )
+        # `Link.inherited` of the tasks that have no link: the nodes of workflows, and forks
+        self.unlinked: Table[int, tuple[str, ...]] = Table(
+            "inherited_labels", _encode_names, _decode_names, place=620
         )
         # ---- derived
         self.children: ShardedDict[int, SortedKeys[int]] = ShardedDict()  # by parent
@@ -90,8 +94,15 @@ class Family:
             self.children.put(link.parent, siblings)
         siblings.add(child)
 
+    def inherited_by(self, task: int) -> tuple[str, ...]:
+        """Return the names of the labels that a task has inherited."""
+        link = self.links.get(task)
+        return (self.unlinked.get(task) or ()) if link is None else link.inherited
+
     def remove(self, child: int) -> None:
-        """Remove the link of a task or workflow that is purged, if it has one."""
+        """Remove the rows of a task or workflow that is purged, if it has any."""
+        if self.unlinked.size and child in self.unlinked:
+            self.unlinked.remove(child)
         if self.links.get(child) is None:
             return
         parent = self.links.remove(child).parent
@@ -120,6 +131,14 @@ class Family:
 def child_in_signal(name: str) -> str:
     """Return the id of the child whose end a signal reports; "" for any other signal."""
     return name.partition(":")[2] if name.startswith((TASK_SIGNAL, WORKFLOW_SIGNAL)) else ""
+
+
+def _encode_names(task: int, names: tuple[str, ...]) -> Row:
+    return (task, names)
+
+
+def _decode_names(row: GivenRow) -> tuple[int, tuple[str, ...]]:
+    return row[0], tuple(row[1])
 
 
 def _encode_link(child: int, link: Link) -> Row:

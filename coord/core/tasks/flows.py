@@ -153,6 +153,10 @@ class Flows(Protocol):
         """Return the serial of the task's workflow, or of the outermost workflow around it."""
         ...
 
+    def newest_tasks(self, serial: int, at_most: int) -> list[int]:
+        """Return the serials of the newest tasks of a workflow and of the workflows in it."""
+        ...
+
     def trace_of(self, task: Task) -> str:
         """Return the trace context of the task's workflow; "" if it has none."""
         ...

@@ -136,7 +136,8 @@ def requeue(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms
 
 
 def relabel(ctx: Context, tables: TaskTables, task: Task, labels: dict[str, str]) -> None:
-    """Replace the labels of an unfinished task that no worker holds. It keeps its place."""
+    """Replace the labels of an unfinished task, which keeps its place. If a worker holds it, the
+    keys of the limits that it holds must stay the same."""
     queue, is_ready = tables.queues.edit(task.queue), task.state is READY
     before = gates_for(tables.scheduling, task) if is_ready else NO_GATES
     task.labels = tables.share(labels_of(labels))

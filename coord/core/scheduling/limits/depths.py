@@ -1,4 +1,4 @@
-"""The keys that descendants of a slot's holder use: see `coord.core.tasks.lifecycle.inheriting`."""
+"""The keys that descendants of a slot's holder use: see `coord.core.tasks.lifecycle.holders`."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from coord.core.scheduling.limits.limits import KeyName
 DEPTHS_LEVEL: Final = 9
 DEPTH_LABEL: Final = "coord/depth/"
 """Followed by the name of a limit. The value begins with the depth."""
+INHERITED: Final = " inherited"
+"""Ends the value of a depth label if the holder at depth 0 has inherited the limit's label."""
 
 _DEPTHS: Final = "012345678"  # bounded, because a task may submit its own successor forever
 _SUFFIXES: Final = {depth: f" (depth {depth})" for depth in _DEPTHS[1:]}

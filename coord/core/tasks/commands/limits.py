@@ -56,7 +56,7 @@ from coord.core.tasks.commands.shared import (
     validate_lease,
 )
 from coord.core.tasks.errors import beyond_limit, task_not_found
-from coord.core.tasks.lifecycle.inheriting import deepen_children
+from coord.core.tasks.lifecycle.inheriting import note_slot_taken
 from coord.core.tasks.records import LimitUse, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 
@@ -118,7 +118,7 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
     task.mod_revision = since = ctx.next_revision()
     lease.uses = {**uses, (command.name, command.use): LimitUse(cost, since)}
     admission.start_use(ctx, tables.scheduling, name, key, cost, since)
-    deepen_children(ctx, tables, task, command.name)
+    note_slot_taken(ctx, tables, task, command.name)
     return LimitTaken(True, since)
 
 

@@ -78,7 +78,7 @@ def admit(
         specs = completed
     stated = specs
     if origin is not None:
-        specs = [_as_admitted(tables, ctx.namespace, spec, origin) for spec in specs]
+        specs = [_as_admitted(ctx, tables, ctx.namespace, spec, origin) for spec in specs]
     digests: Digests | Rejected = {}
     if ctx.level:  # level 0 accepts everything
         digests = _check(ctx, tables, specs, given, origin, gang, refuse_infeasible, version)
@@ -104,7 +104,7 @@ def admit(
         trace = merged_trace(ctx.level, stated_trace, inherited) if stated_trace else inherited
         serial = create_task(ctx, tables, queue, spec, own, digest, replaced, origin, trace)
         if origin is not None and origin.labels:
-            note_inherited(tables, serial, stated[len(submitted)], origin)
+            note_inherited(ctx, tables, serial, _not_set_by(stated[len(submitted)], origin))
         submitted.append((task_id_of(serial), serial, False))
         if origin is not None and applies(OVERLAP, origin):
             _join_schedule(ctx, tables, serial)
@@ -129,17 +129,25 @@ def admit_checked(
     origin: Origin,
 ) -> None:
     """The second half of `admit`. `needs` replace those of the spec, and include the version."""
-    spec = _as_admitted(tables, queue[0], spec, origin)
+    stated, spec = spec, _as_admitted(ctx, tables, queue[0], spec, origin)
     needs = with_tenant(needs, origin.tenant)
-    create_task(ctx, tables, queue_for_edit(tables, queue), spec, needs, 0, 1, origin, "")
+    serial = create_task(ctx, tables, queue_for_edit(tables, queue), spec, needs, 0, 1, origin, "")
+    if origin.labels:
+        note_inherited(ctx, tables, serial, _not_set_by(stated, origin))
 
 
-def _as_admitted(tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin) -> TaskSpec:
+def _not_set_by(stated: TaskSpec, origin: Origin) -> list[str]:
+    return [name for name, _ in origin.labels if name not in stated.labels]
+
+
+def _as_admitted(
+    ctx: Context, tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin
+) -> TaskSpec:
     if spec.cache_ms and not applies(CACHE, origin):
         spec = replace(spec, cache_ms=0)
     if (spec.debounce_ms or spec.debounce_max_wait_ms) and not is_debounced(origin):
         spec = replace(spec, debounce_ms=0, debounce_max_wait_ms=0)
-    return inherit(tables, namespace, spec, origin)
+    return inherit(ctx, tables, namespace, spec, origin)
 
 
 def _check(

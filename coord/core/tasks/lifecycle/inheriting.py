@@ -1,40 +1,36 @@
 """What a task passes on to its children: labels, tenant, version and trace.
 
-An inherited label selects the same key of a limit, so a tenant pays for all its descendants. But a
-child must not wait for a slot that its own ancestor holds. Below such an ancestor, tasks use the
-tenant's key of the next *depth*. Tasks wait only for deeper ones, so no cycle can form.
-
-A task that sets the label itself competes with ancestors that did so too. It goes deeper only below
-a holder that inherited the label, which is marked in the value of the depth label."""
+`coord.core.tasks.lifecycle.holders` explains the depth labels that come with them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Labels, labels_of
-from coord.core.scheduling.limits.depths import DEPTH_LABEL, next_depth
+from coord.core.scheduling.limits.depths import DEPTH_LABEL, INHERITED
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
-from coord.core.tasks.attempts.reservations import held_limits
 from coord.core.tasks.family import Link, Parent
 from coord.core.tasks.labels import IDENTITY_LABELS
+from coord.core.tasks.lifecycle import legacy
 from coord.core.tasks.lifecycle.hedges import is_hedged
+from coord.core.tasks.lifecycle.holders import (
+    HOLDERS_LEVEL,
+    deepen_descendants,
+    depths_below,
+    holders_from,
+)
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import relabel
 
 MAX_INHERITED: Final = 64
-_INHERITED: Final = " inherited"
-_INHERITED_TOP: Final = "0" + _INHERITED
-_DEEPENED_AT_ONCE: Final = 100
 
 
 def origin_of_child(ctx: Context, tables: TaskTables, parent: Parent) -> Origin | Rejected:
@@ -46,11 +42,12 @@ def origin_of_child(ctx: Context, tables: TaskTables, parent: Parent) -> Origin 
     hedged, inherits = parent.hedged or is_hedged(tables, task), ctx.level >= LIFECYCLE_LEVEL
     return Origin(
         Kind.HEDGE if hedged else Kind.CHILD,
-        _labels_for_children(tables, task) if inherits and task.labels else (),
+        _labels_for_children(ctx, tables, task) if inherits and task.labels else (),
         task.needs.fairness_key if inherits and task.needs is not None else "",
         version_in(task.needs),
         trace_of(tables, task),
         Link(task.serial, False, parent.called, hedged),
+        holders=holders_from(ctx, tables, task.serial) if task.labels else (),
     )
 
 
@@ -59,14 +56,9 @@ def trace_of(tables: TaskTables, task: Task) -> str:
     return task.trace if task.flow is None else tables.flows.trace_of(task)
 
 
-def _labels_for_children(tables: TaskTables, task: Task) -> Labels:
-    labels, depths = dict(task.labels), {}
-    for name, _ in held_limits(task):
-        limit = tables.scheduling.limits.get(name)
-        if limit is not None and limit.slots is not None and labels.get(limit.by):
-            top = _INHERITED_TOP if _has_inherited(tables, task, limit.by) else ""
-            depths[DEPTH_LABEL + name[1]] = next_depth(labels.get(DEPTH_LABEL + name[1], top))
-    return inheritable(tables, task.queue[0], {**labels, **depths})
+def _labels_for_children(ctx: Context, tables: TaskTables, task: Task) -> Labels:
+    depths = legacy.depths_of_children(tables, task) if ctx.level < HOLDERS_LEVEL else {}
+    return inheritable(tables, task.queue[0], dict(task.labels) | depths)
 
 
 def inheritable(tables: TaskTables, namespace: str, labels: Mapping[str, str]) -> Labels:
@@ -95,7 +87,7 @@ def inherited_labels(
             if name not in own:
                 found[name] = value
         elif (by := _keyed_by(tables, namespace, name[len(DEPTH_LABEL) :])) in labels:
-            follows = name in own or value.endswith(_INHERITED)
+            follows = name in own or value.endswith(INHERITED)
             if by not in own or (follows and str(own[by]) == labels[by]):
                 found[name] = value
             elif name in own:  # it belongs to another tenant
@@ -103,30 +95,27 @@ def inherited_labels(
     return found
 
 
-def inherit(tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin) -> TaskSpec:
+def inherit(
+    ctx: Context, tables: TaskTables, namespace: str, spec: TaskSpec, origin: Origin
+) -> TaskSpec:
     """Return a spec with the labels and the tenant that it does not set."""
     if not origin.labels and not origin.tenant:
         return spec
-    labels = inherited_labels(tables, namespace, origin.labels, spec.labels)
-    # A node has no link in which `note_inherited` could record this.
-    demands = None if spec.needs is None or origin.flow is None else spec.needs.demands
-    for name, _ in () if demands is None else demands.limits:
-        limit = tables.scheduling.limits.get((namespace, name))
-        if limit is not None and limit.slots is not None and limit.by in labels:
-            labels.setdefault(DEPTH_LABEL + name, _INHERITED_TOP)
-    return replace(spec, labels=spec.labels | labels, needs=with_tenant(spec.needs, origin.tenant))
+    inherited = inherited_labels(tables, namespace, origin.labels, spec.labels)
+    if origin.flow is not None and ctx.level < HOLDERS_LEVEL:
+        legacy.mark_node(tables, namespace, spec, inherited)
+    labels = spec.labels | inherited
+    labels |= depths_below(origin.holders, labels, spec.labels)
+    return replace(spec, labels=labels, needs=with_tenant(spec.needs, origin.tenant))
 
 
-def note_inherited(tables: TaskTables, serial: int, stated: TaskSpec, origin: Origin) -> None:
-    """Record which labels a new child has inherited. `stated` is its spec from before `inherit`."""
+def note_inherited(ctx: Context, tables: TaskTables, serial: int, names: Iterable[str]) -> None:
+    """Record which labels a new task has inherited."""
+    shared = tables.share(tuple(names))
     if serial in tables.family.links:
-        names = tuple([name for name, _ in origin.labels if name not in stated.labels])
-        tables.family.links.edit(serial).inherited = tables.share(names)
-
-
-def _has_inherited(tables: TaskTables, task: Task, label: str) -> bool:
-    link = tables.family.links.get(task.serial)
-    return link is not None and label in link.inherited
+        tables.family.links.edit(serial).inherited = shared
+    elif shared and ctx.level >= HOLDERS_LEVEL and serial in tables.tasks:
+        tables.family.unlinked.insert(serial, shared)
 
 
 def with_tenant(needs: Needs | None, tenant: str) -> Needs | None:
@@ -136,21 +125,13 @@ def with_tenant(needs: Needs | None, tenant: str) -> Needs | None:
     return (needs or Needs())._replace(fairness_key=tenant)
 
 
-def deepen_children(ctx: Context, tables: TaskTables, parent: Task, limit: str) -> None:
-    """A task has taken a slot after it submitted children, and may now wait for them. Move the
-    newest ones that have yet to start to the next depth."""
-    children = tables.family.children.get(parent.serial)
-    if children is None or ctx.level < LIFECYCLE_LEVEL:
+def note_slot_taken(ctx: Context, tables: TaskTables, task: Task, limit: str) -> None:
+    """Keep the children that a task already has from waiting for the slot that it has taken."""
+    if tables.family.children.get(task.serial) is None:
         return
-    passed, name = dict(_labels_for_children(tables, parent)), DEPTH_LABEL + limit
-    by = _keyed_by(tables, parent.queue[0], limit)
-    if name not in passed or by not in passed:
-        return
-    for serial in list(islice(children.between(None, None, (True, True), True), _DEEPENED_AT_ONCE)):
-        child = tables.tasks.get(serial)
-        if child is None or child.finished or child.lease is not None:
-            continue
-        labels = dict(child.labels)
-        follows = _has_inherited(tables, child, by) or passed[name].endswith(_INHERITED)
-        if follows and labels.get(by) == passed[by] and labels.get(name) != passed[name]:
-            relabel(ctx, tables, tables.tasks.edit(serial), {**labels, name: passed[name]})
+    if ctx.level >= HOLDERS_LEVEL:
+        deepen_descendants(ctx, tables, task, limit)
+    elif ctx.level >= LIFECYCLE_LEVEL:
+        passed = dict(_labels_for_children(ctx, tables, task))
+        by = _keyed_by(tables, task.queue[0], limit)
+        legacy.deepen_children(ctx, tables, task, DEPTH_LABEL + limit, by, passed)

@@ -71,6 +71,15 @@ a workflow or the limits of a retried task. Limits and budgets apply when a work
 so a cache hit uses none."""
 
 
+class Holder(NamedTuple):
+    """A slot that an ancestor holds: see `coord.core.tasks.lifecycle.holders`."""
+
+    limit: str
+    label: str  # that selects the limit's key
+    tenant: str  # the value of that label
+    depth: str  # the value of the depth label for its descendants
+
+
 class Origin(NamedTuple):
     """The source of new tasks, and what they inherit unless they set it themselves."""
 
@@ -81,6 +90,7 @@ class Origin(NamedTuple):
     trace: str = ""
     link: Link | None = None  # each child gets a copy
     flow: FlowPlace | None = None
+    holders: tuple[Holder, ...] = ()
 
 
 def is_debounced(origin: Origin) -> bool:

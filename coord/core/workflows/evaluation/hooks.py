@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
@@ -170,6 +171,21 @@ class Hooks:
         while (around := self._tables.workflows.get(workflow.parent[0])) is not None:
             workflow = around
         return workflow.serial
+
+    def newest_tasks(self, serial: int, at_most: int) -> list[int]:
+        """Return the serials of the newest tasks of a workflow and of the workflows in it. It looks
+        for those workflows in `at_most` nodes."""
+        tables, pending, nodes_left = self._tables, [serial], at_most
+        found: list[int] = []
+        while pending and len(found) < at_most:
+            serial = pending.pop()
+            made = reversed(tables.workflows[serial].made)
+            found += islice(filter(tables.tasks.tasks.__contains__, made), at_most - len(found))
+            for key in islice(tables.nodes.keys_between((serial, 0), (serial + 1, 0)), nodes_left):
+                node, nodes_left = tables.nodes[key], nodes_left - 1
+                inner = (node.workflow, *(node.tasks or [])[-at_most:])
+                pending += [one for one in dict.fromkeys(inner) if one in tables.workflows]
+        return found
 
     def trace_of(self, task: Task) -> str:
         """Return the trace context of the task's workflow; "" if it has none."""

@@ -6,6 +6,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.tasks.lifecycle.holders import holders_from
 from coord.core.tasks.lifecycle.inheriting import inheritable, inherited_labels
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.overlap import ScheduledRun, scheduled_run
@@ -25,12 +26,15 @@ def origin_of_nodes(
     """Return what the tasks of a workflow inherit from it and from the workflows around it."""
     labels: dict[str, str] = {}
     one = workflow if ctx.level >= LIFECYCLE_LEVEL else None
+    outermost = workflow.serial
     while one is not None:
+        outermost = one.serial
         for name, value in one.attributes:
             labels.setdefault(name, str(value).lower() if isinstance(value, bool) else str(value))
         one = tables.workflows.get(one.parent[0])
     passed = inheritable(tables.tasks, workflow.name[0], labels) if labels else ()
-    return Origin(Kind.NODE, passed, workflow.fairness_key, flow=flow)
+    holders = holders_from(ctx, tables.tasks, outermost) if passed else ()
+    return Origin(Kind.NODE, passed, workflow.fairness_key, flow=flow, holders=holders)
 
 
 def with_inherited(ctx: Context, tables: FlowTables, attributes: Facts, origin: Origin) -> Facts:
