@@ -14,6 +14,7 @@ from coord.core.schedules.state import ScheduleTables
 from coord.core.scheduling.declarations import DECLARATIONS_LEVEL
 from coord.core.tasks.spec import StoredOptions
 
+MANUAL_LEVEL: Final = 10
 _MAX_EARLIER: Final = 16
 _UNDECLARED: Final = "not declared by version "  # begins the reason of a pause
 
@@ -52,9 +53,16 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
         end_change(ctx, tables, new)
         return "created"
     was_retired = is_retired(ctx, found)
-    if _settings(found, ctx.level) == _settings(new, ctx.level) and not was_retired:
+    is_same = _settings(found, ctx.level) == _settings(new, ctx.level)
+    # A worker that restarts declares the same settings again, which does not make them its own.
+    is_manual = new.is_manual or (found.is_manual and is_same)
+    if is_same and found.author == new.author and not was_retired:
+        if is_manual and not found.is_manual:
+            tables.schedules.edit(new.name).is_manual = True
+            ctx.next_revision()
         return "unchanged"
     schedule = begin_change(tables, found)
+    schedule.is_manual = is_manual
     if was_retired:
         if schedule.pause != _UNDECLARED + version:  # otherwise its declaration was only late
             continue_from_now(ctx, schedule)
@@ -71,7 +79,8 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
 
 
 def _settings(one: Schedule, level: int) -> tuple[Any, ...]:
-    """Return what a put compares. An option that spells out its default does not count."""
+    """Return what a put compares, besides the author. An option that spells out its default does
+    not count."""
     target: Any = one.target
     if level >= DECLARATIONS_LEVEL and not target.definition:
         given = dict(target.options)
@@ -80,7 +89,7 @@ def _settings(one: Schedule, level: int) -> tuple[Any, ...]:
             del defaults["backoff_max_ms"]  # its default grows with the initial backoff
         options = [pair for pair in target.options if defaults.get(pair[0]) != pair[1]]
         target = target._replace(options=tuple(options))
-    return (one.timing, one.policy, target, one.payload, one.author)
+    return (one.timing, one.policy, target, one.payload)
 
 
 def _end_timing(ctx: Context, schedule: Schedule) -> None:
@@ -106,9 +115,10 @@ def apply_declared(tables: ScheduleTables, ctx: Context, name: Name, row: GivenR
 
 
 def retire(ctx: Context, tables: ScheduleTables, name: Name, version: str) -> None:
-    """Pause a schedule that the current version does not declare, until it is stored again."""
+    """Pause a schedule that the current version does not declare, until it is stored again. One
+    that was stored without a version belongs to no deploy, and continues."""
     found = tables.schedules.get(name)
-    if found is not None and found.pause is None:
+    if found is not None and found.pause is None and not found.is_manual:
         schedule = begin_change(tables, found)
         schedule.pause = _UNDECLARED + version
         end_change(ctx, tables, schedule)

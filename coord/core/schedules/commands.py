@@ -28,6 +28,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec, Domain, Trim, always
 from coord.core.schedules.changes import (
+    MANUAL_LEVEL,
     begin_change,
     continue_from_now,
     end_change,
@@ -257,6 +258,7 @@ def _put(ctx: Context, tables: ScheduleTables, command: PutSchedule) -> Rejected
     if refused is not None:
         return refused
     new.pause = "" if command.paused else None
+    new.is_manual = command.version is None and ctx.level >= MANUAL_LEVEL
     outcome = "deferred"
     applies = command.version is None or _declare(ctx, tables, command.version, new)
     if isinstance(applies, Rejected):

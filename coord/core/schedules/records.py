@@ -115,6 +115,7 @@ class Schedule:
     problem: Problem | None = None
     backfill: Backfill | None = None
     earlier: tuple[tuple[Timing, int], ...] = ()  # timings of overdue times, each with its end
+    is_manual: bool = False  # its settings were stored without a version, so no deploy pauses it
     wake_ms: int = NEVER  # derived: its place in `ScheduleTables.agenda`
 
     def start_ms(self, due_ms: int) -> int:
@@ -224,6 +225,8 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
         backfill_row,
     )
     earlier = tuple([(tuple(timing), end_ms) for timing, end_ms in one.earlier])
+    if one.is_manual:
+        return (*row, earlier, True)
     return (*row, earlier) if earlier else row
 
 
@@ -235,6 +238,7 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
     run, problem, backfill = row[14:17]
     if len(row) > 17:
         one.earlier = tuple([(Timing(*old), end_ms) for old, end_ms in row[17]])
+    one.is_manual = len(row) > 18
     if run is not None:
         one.last_run = Run(*run)
     if problem is not None:

@@ -46,7 +46,7 @@ def release(number: int, *schedules: str) -> SimpleNamespace:
             agent.schedule("@daily")(flow)
         else:
             agent.schedule("@hourly", name=name, args=[number])(report)
-    return SimpleNamespace(agent=agent, seen=seen)
+    return SimpleNamespace(agent=agent, report=report, seen=seen)
 
 
 async def start(cluster, app):
@@ -120,6 +120,60 @@ async def test_a_rollback_keeps_the_pause_of_an_operator(cluster) -> None:
     await cluster.client.schedules.pause("later")
     await cluster.client.deployments.set("1")
     assert await active(cluster) == {"s": 1}
+
+
+async def store_by_hand(cluster, name: str, number: int) -> str:
+    app = release(number)
+    await app.report.define_limits(cluster.client)
+    return await cluster.client.schedules.put(name, "@hourly", task=app.report.spec(number))
+
+
+@pytest.mark.parametrize(("number", "outcome"), [(1, "unchanged"), (7, "updated")])
+async def test_a_promotion_does_not_pause_what_was_stored_by_hand(cluster, number, outcome) -> None:
+    client = cluster.client
+    await start(cluster, release(1, "manual", "dropped"))
+    await client.deployments.set("1")
+    await start(cluster, release(2))
+    assert await store_by_hand(cluster, "manual", number) == outcome
+    check_state(cluster)
+    await client.deployments.set("2")
+    await cluster.advance(hours=3)
+    assert await active(cluster) == {"manual": number}
+    assert (await client.schedules.get("manual")).started == 3
+
+
+async def test_a_rollback_does_not_pause_what_was_stored_by_hand(cluster) -> None:
+    await start(cluster, release(1))
+    await start(cluster, release(2, "manual", "dropped"))
+    await cluster.client.deployments.set("2")
+    await store_by_hand(cluster, "manual", 2)
+    await cluster.client.deployments.set("1")
+    assert await active(cluster) == {"manual": 2}
+
+
+async def test_a_declaration_takes_over_a_schedule_only_by_changing_it(cluster) -> None:
+    await store_by_hand(cluster, "same", 1)
+    await store_by_hand(cluster, "replaced", 7)
+    await start(cluster, release(1, "same", "replaced"))
+    await cluster.client.deployments.set("1")
+    await start(cluster, release(2))
+    await cluster.client.deployments.set("2")
+    assert await active(cluster) == {"same": 1}
+
+
+async def test_a_promotion_does_not_pause_what_another_application_declares(cluster) -> None:
+    other = Agent(queue="other", version="other-1")
+
+    @other.schedule("@hourly", name="moved", args=[9])
+    async def summarize(declarer: int) -> None:
+        pass
+
+    await start(cluster, release(1, "moved"))
+    await cluster.client.deployments.set("1")
+    await start(cluster, release(2))
+    await start(cluster, SimpleNamespace(agent=other))
+    await cluster.client.deployments.set("2")
+    assert await active(cluster) == {"moved": 9}
 
 
 async def test_workers_that_may_not_declare_pause_nothing() -> None:
