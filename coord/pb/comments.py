@@ -974,6 +974,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.StartWorkflowRequest.retention_ms": "How long the workflow and its task results are retained after it finishes. 0 = one day, or up to 14 days if it failed or timed out.",
     "coord.v1.StartWorkflowRequest.trace": "Without one, a child has the context of its parent.",
     "coord.v1.StartWorkflowRequest.version": "The caller's application version. The workflow is pinned to it, unless its parent or the shares from Deployments.Set select another.",
+    "coord.v1.StartWorkflowResponse.warning": "Set for a fork whose board may hold writes from after its fork point.",
     "coord.v1.StatusResponse.leader": "Empty if there is no leader.",
     "coord.v1.StatusResponse.node_id": "The node that responded.",
     "coord.v1.StatusResponse.on_hold": "The cluster was restored, and assigns no tasks until Resume is called.",

@@ -214,6 +214,18 @@ async def test_the_work_of_the_release_finishes(
 
 
 @pytest.mark.slow
+async def test_a_workflow_forks_at_a_node_that_wrote_to_its_board(
+    facts: Facts, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Only 0.4.0 kept the history from which the write can be undone."""
+    async with upgraded(facts, tmp_path, "directory", raise_level=True) as (client, *_):
+        await client.workflows.fork("running", "plan", new_id="fork")
+        title = await client.boards.of_workflow("fork").get("title")
+    has_warned = "may hold later writes" in caplog.text
+    assert (title, has_warned) == (("title", True) if facts["level"] == 8 else (None, False))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("raise_level", [False, True])
 async def test_schedules_and_retention_continue(
     facts: Facts, tmp_path: Path, raise_level: bool

@@ -492,6 +492,9 @@ class Workflows:
         `definition` is a newer definition with the same name, in any form that `start` accepts.
         Repeating a fork with the same `new_id` returns the first one.
 
+        The fork's board omits the writes of the nodes that run again. If they cannot be undone, it
+        is a copy of the source's board, and the logger "coord" warns of that.
+
         Raises NotFoundError if the source was purged, and FailedPreconditionError if a result that
         the fork needs is no longer available."""
         return self._loop.run(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, Protocol, TypeVar
@@ -130,6 +131,8 @@ async def fork(
             return whole
 
         reply = await core.write(FORK_WORKFLOW, build, timeout_ms)
+        if reply.warning:
+            logging.getLogger("coord").warning("%s", reply.warning)
         return StartedWorkflow(reply.id, reply.existed)
 
     return await traced_start("", start)

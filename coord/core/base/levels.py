@@ -82,7 +82,11 @@ new level. The level never goes down.
               the tasks of a dead process on an embedded store return without a delay, and those of
               `agent.run` without a lost lease;
               idle journals are sealed
-    level 10  open: the levels above are released, and their rules must not change
+    level 10  the depth of a limit's key follows from all ancestors, also for nodes and forks;
+              a promotion pauses no schedule that was stored without a version, or that another
+              application declares; a fork whose board cannot be rewound gets a copy of it
+
+Levels up to 9 are released, so their rules must not change.
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.

@@ -2,7 +2,8 @@
 
 A fork inherits whole nodes, so the history needs only the last value that each node wrote to each
 key. The newest value of a key is on the board, and moves here when another writer replaces it. A
-full history never refuses a write: it records the gap, and forks that need it are refused."""
+full history never refuses a write: it records the gap. A fork whose board cannot be reconstructed
+gets the board as it is now; feature level 9 refuses such a fork."""
 
 from __future__ import annotations
 
@@ -188,12 +189,25 @@ class BoardsWithHistory(BoardStore):
         for (key, writer), writes in found.writes.items():
             self._set(ctx, (workflow, key, writer), writes)
 
+    def copy_current(self, ctx: Context, original: int, workflow: int) -> None:
+        """Give a fork the board of its source as it is now. The fork's history begins as a full
+        one, which names only the writers, so that its own forks are not mistaken for exact."""
+        if entries := self._entries(ctx.namespace, original):
+            self._create(ctx, workflow, entries, self.of_workflow(ctx.namespace, original))
+        authors = {one.author.task_id for one in entries.values()}
+        writers = {self.node_of(original, serial_of(one)) for one in authors}
+        for writer in sorted(writers.union([at[2] for at in self._rows_of(original, None)])):
+            self._set(ctx, (workflow, ALL_KEYS, writer), Writes(ctx.namespace, 0, ctx.revision, 0))
+
+    def _entries(self, namespace: str, workflow: int) -> dict[str, Entry]:
+        board = self.of_workflow(namespace, workflow)
+        places = [] if board is None else self.keys_of(board.serial, board.keys)
+        return {at[1]: self.entries[at] for at in places}
+
     def _rewind(
         self, namespace: str, workflow: int, inherited: Container[str]
     ) -> _Rewound | BoardConflict:
-        board = self.of_workflow(namespace, workflow)
-        places = [] if board is None else self.keys_of(board.serial, board.keys)
-        found = _Rewound({at[1]: self.entries[at] for at in places}, {})
+        found = _Rewound(self._entries(namespace, workflow), {})
         kept: dict[str, dict[str, Writes]] = {}
         undone: dict[str, dict[str, Writes]] = {}
         for at in self._rows_of(workflow, None):

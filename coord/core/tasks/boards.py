@@ -15,7 +15,7 @@ BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.boa
 
 
 class BoardConflict(NamedTuple):
-    """Why a fork cannot get its board. `why` selects the message of `bad_fork`."""
+    """Why the board of a fork cannot be reconstructed. `why` selects the message of `bad_fork`."""
 
     why: str
     key: str
@@ -57,11 +57,15 @@ class Boards(Protocol):
     def check_copy(
         self, ctx: Context, workflow: int, inherited: Container[str]
     ) -> BoardConflict | None:
-        """Return why a fork that inherits these nodes cannot get its board, or None."""
+        """Return why the writes of the other nodes cannot be undone in a fork, or None."""
         ...
 
     def copy(self, ctx: Context, original: int, workflow: int, inherited: Container[str]) -> None:
         """Give a fork the board of its source, without the writes of the nodes that run again."""
+        ...
+
+    def copy_current(self, ctx: Context, original: int, workflow: int) -> None:
+        """Give a fork the board of its source with all writes, if `check_copy` has a conflict."""
         ...
 
     def workflow_purged(self, ctx: Context, namespace: str, workflow: int) -> None:

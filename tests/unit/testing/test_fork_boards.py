@@ -11,13 +11,16 @@ import pytest
 from agentnode import Agent, Context, Node, Result
 from coord.client import Client, FailedPreconditionError
 from coord.core.base.build import COMPILED
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.boards import history
 from coord.core.boards.state import board_store
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
+from tests.support.pages import Shell
 
 agent = Agent()
 LARGE = random.Random(0).randbytes(1_100_000)
+WORDS = ["early", "late", "join"]  # the board of `branches`
 
 
 @agent.task()
@@ -96,31 +99,81 @@ async def test_a_fork_at_every_node_gives_the_result(cluster: LocalCluster) -> N
     assert_no_blobs(cluster)
 
 
-async def test_an_update_on_top_of_an_undone_write_is_refused(cluster: LocalCluster) -> None:
+def warnings_in(caplog: pytest.LogCaptureFixture) -> list[str]:
+    found = [one for one in caplog.messages if "may hold later writes" in one]
+    caplog.clear()
+    return found
+
+
+async def test_an_update_on_top_of_an_undone_write_gives_a_copy_and_a_warning(
+    cluster: LocalCluster, caplog: pytest.LogCaptureFixture
+) -> None:
     cluster.work(agent)
     source = await branches.start(id="w")
-    assert await source.result() == ["early", "late", "join"]
+    assert await source.result() == WORDS
     for node in "late", "join":
-        assert await (await source.fork(node)).result() == ["early", "late", "join"]
-    with pytest.raises(FailedPreconditionError, match="coord board set --workflow 'w' 'words'"):
-        await source.fork("early")
+        assert await (await source.fork(node)).result() == WORDS
+    assert warnings_in(caplog) == []
+    for _ in range(2):  # a repeated request warns again
+        fork = await source.fork("early", id="f")
+        (warning,) = warnings_in(caplog)
+        assert "key 'words'. Check it with `coord board show --workflow 'f'`" in warning
+    assert await fork.result() == [*WORDS, "early", "join"]
+    shell = Shell(cluster.client.endpoints)
+    assert "words" in await shell.run(warning.split("`")[1])
+    assert "board_copied" in await shell.run("coord workflow history f")
+    assert await cluster.client.boards.of_workflow("w").get("words") == WORDS
     await cluster.client.boards.of_workflow("w").set("words", ["late"])
     assert await (await source.fork("early")).result() == ["late", "early", "join"]
+    assert warnings_in(caplog) == []
+    checked_state(cluster)
 
 
-@pytest.mark.parametrize(
-    ("bound", "text"), [("MAX_ROWS", "outgrown its history"), ("MAX_BYTES", "no longer stored")]
-)
+async def test_a_fork_of_a_copied_board_warns_too(
+    cluster: LocalCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with cluster.work(agent):
+        source = await branches.start()
+        await source.result()
+        first = await source.fork("early")
+        words = await first.result()
+        caplog.clear()
+        second = await first.fork("late")  # only the source has run this node
+        assert await second.result() == [*words, "late", "join"]
+        assert len(warnings_in(caplog)) == 1
+    checked_state(cluster)
+    await cluster.advance(hours=25)
+    store = board_store(checked_state(cluster))
+    assert (store.size, len(store.history), store.summaries) == (0, 0, {})
+
+
+async def test_level_9_refuses_a_board_that_it_cannot_reconstruct(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 9)
+    async with LocalCluster() as cluster:
+        await cluster.client.cluster.raise_level(9)
+        cluster.work(agent)
+        source = await branches.start(id="w")
+        await source.result()
+        with pytest.raises(FailedPreconditionError, match="coord board set --workflow 'w' 'words'"):
+            await source.fork("early")
+
+
+@pytest.mark.parametrize("bound", ["MAX_ROWS", "MAX_BYTES"])
 @pytest.mark.skipif(COMPILED, reason="a compiled core cannot be patched")
-async def test_a_full_history_refuses_forks_but_not_writes(
-    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, bound: str, text: str
+async def test_a_full_history_refuses_neither_forks_nor_writes(
+    cluster: LocalCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    bound: str,
 ) -> None:
     monkeypatch.setattr(history, bound, 1)
     cluster.work(agent)
     source = await branches.start()
     assert await source.result() == ["early", "late", "join"]
-    with pytest.raises(FailedPreconditionError, match=text):
-        await source.fork("join")
+    assert await (await source.fork("join")).result() == [*WORDS, "join"]
+    assert len(warnings_in(caplog)) == 1
     assert not any(one.entry for one in board_store(checked_state(cluster)).history.values())
 
 
@@ -174,8 +227,8 @@ async def test_the_writes_of_loops_and_handlers_are_undone(cluster: LocalCluster
 
 
 @pytest.mark.parametrize("seconds", [0.5, 5])
-async def test_a_write_from_before_the_upgrade_is_not_repeated(
-    monkeypatch: pytest.MonkeyPatch, seconds: float
+async def test_a_write_from_before_the_upgrade_is_copied_with_a_warning(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, seconds: float
 ) -> None:
     monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 8)
     async with LocalCluster() as cluster:
@@ -183,12 +236,13 @@ async def test_a_write_from_before_the_upgrade_is_not_repeated(
         cluster.work(agent)
         source = await pair.start(id="w")
         await cluster.advance(seconds)
-        cluster._replicator._highest_level = 9
-        await cluster.client.cluster.raise_level(9)
+        cluster._replicator._highest_level = HIGHEST_LEVEL
+        await cluster.client.cluster.raise_level()
         assert await source.result() == ["a", "b"]
         assert await (await source.fork("peek")).result() == ["a", "b"]
-        with pytest.raises(FailedPreconditionError, match="no longer stored"):
-            await source.fork("a")
+        assert warnings_in(caplog) == []
+        assert await (await source.fork("a")).result() == ["a", "b", "a", "b"]
+        assert len(warnings_in(caplog)) == 1
         await cluster.client.boards.of_workflow("w").set("words", [])
         assert await (await source.fork("a")).result() == ["a", "b"]
         checked_state(cluster)

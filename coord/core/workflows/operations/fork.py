@@ -119,6 +119,7 @@ from coord.core.workflows.state.tables import (
     version_of,
 )
 
+_BOARD_COPY_LEVEL: Final = 10
 _MAX_COPIED: Final = 50_000
 """Nodes, results and items that one fork reads."""
 _MAX_COPIED_BYTES: Final = 67_108_864
@@ -215,7 +216,8 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     inherited = _inherit(tables, source, graph, later)
     if isinstance(inherited, Rejected):
         return inherited
-    if conflict := tables.tasks.boards.check_copy(ctx, source.serial, inherited):
+    conflict = tables.tasks.boards.check_copy(ctx, source.serial, inherited)
+    if conflict is not None and ctx.level < _BOARD_COPY_LEVEL:
         return bad_fork(source, conflict.why, command.node, conflict.key)
     put_at_hand(ctx, command.values)
     keys = keys_for(ctx, tables, wanted, source.parts or source.input, 0)
@@ -234,11 +236,11 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     fork = create_workflow(ctx, tables, wanted, start)
     join_schedule(ctx, tables, fork)
     _note_source(ctx, tables, source, fork, command, later)
-    for name, one in inherited.items():
-        _put_node(ctx, tables, fork, graph.places[name], one)
-    pass_on(tables.tasks.blobs, source.serial, fork.serial, (fork.input, fork.parts, inherited))
-    _copy_signals(ctx, tables, source, fork, inherited)
-    if board_bytes:
+    if conflict is not None:
+        note(ctx, tables, fork, EventKind.BOARD_COPIED, detail=conflict.key)
+        tables.tasks.boards.copy_current(ctx, source.serial, fork.serial)
+    _copy_outcomes(ctx, tables, source, fork, inherited)
+    if board_bytes and conflict is None:
         tables.tasks.boards.copy(ctx, source.serial, fork.serial, inherited)
     promise_tasks(tables, fork, tasks)
     _take_over_key(ctx, tables, source, fork)
@@ -475,6 +477,20 @@ def _note_source(
     tables.size += sum([size_of(one) for one in inputs.values()])
     place = graph.places[command.node]
     note(ctx, tables, fork, EventKind.FORKED, place, fork.started_by, detail=command.id)
+
+
+def _copy_outcomes(
+    ctx: Context,
+    tables: FlowTables,
+    source: Workflow,
+    fork: Workflow,
+    inherited: dict[str, _Inherited],
+) -> None:
+    """Give a fork the inherited nodes, with their blobs and signals."""
+    for name, one in inherited.items():
+        _put_node(ctx, tables, fork, tables.graph(fork).places[name], one)
+    pass_on(tables.tasks.blobs, source.serial, fork.serial, (fork.input, fork.parts, inherited))
+    _copy_signals(ctx, tables, source, fork, inherited)
 
 
 def _put_node(

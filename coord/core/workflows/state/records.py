@@ -399,6 +399,7 @@ class EventKind(IntEnum):
     FORKED = 32
     INHERITED = 33  # a node of a fork took its outcome from the source
     RETRYING = 34  # an attempt of a task failed, and another one follows
+    BOARD_COPIED = 35  # a fork's board may hold later writes; the detail is one such key, if known
 
 
 class Event(NamedTuple):

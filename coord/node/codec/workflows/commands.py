@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from google.protobuf.message import Message
+
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import VALUES_LEVEL
 from coord.core.workflows.operations.approvals import Decide
@@ -26,9 +28,10 @@ from coord.core.workflows.operations.redrive import RedriveWorkflow, WorkflowRed
 from coord.core.workflows.operations.start import StartWorkflow, WorkflowStarted
 from coord.core.workflows.operations.supply import SupplyValues
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow, WorkflowUpgraded
+from coord.core.workflows.queries.forks import warning_of_fork
 from coord.core.workflows.state.records import RESUME_LEVEL
 from coord.node.codec.deployments import app_version_in
-from coord.node.codec.lookup import header_only
+from coord.node.codec.lookup import Lookup, header_only
 from coord.node.codec.row import MAX_PARTS, Kind, row_of
 from coord.node.codec.tasks.specs import parent_in, receipt_in
 from coord.node.codec.tasks.traces import trace_in
@@ -63,6 +66,15 @@ class WorkflowKind(Kind):
 def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
     earlier = partial(canonical_at_level_7, m.definition)
     return PutDefinition(definition_in(m.definition), *canonical(m.definition), earlier)
+
+
+def _started(command: StartWorkflow, reply: WorkflowStarted, lookup: Lookup) -> Message:
+    return pb.StartWorkflowResponse(id=reply.id, existed=reply.existed)
+
+
+def _forked(command: ForkWorkflow, reply: WorkflowStarted, lookup: Lookup) -> Message:
+    warning = warning_of_fork(lookup.state, reply.revision)
+    return pb.StartWorkflowResponse(id=reply.id, existed=reply.existed, warning=warning)
 
 
 def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
@@ -119,7 +131,7 @@ ROWS: Final = (
         max_parts=4 * LIMITS.max_workflow_edges,
     ),
     row_of(K.DELETE_DEFINITION, DeleteDefinition, level=_LEVEL),
-    row_of(K.START_WORKFLOW, StartWorkflow, _start, reply=WorkflowStarted, level=_LEVEL),
+    row_of(K.START_WORKFLOW, StartWorkflow, _start, _started, level=_LEVEL),
     row_of(K.SIGNAL_WORKFLOW, SignalWorkflow, _signal, reply=WorkflowSignalled, level=_LEVEL),
     row_of(K.DECIDE, Decide, reply=NodeChanged, level=_LEVEL),
     row_of(K.CONTROL_WORKFLOW, ControlWorkflow, reply=WorkflowChanged, level=_LEVEL),
@@ -133,7 +145,7 @@ ROWS: Final = (
     ),
     row_of(K.UPGRADE_WORKFLOW, UpgradeWorkflow, _upgrade, reply=WorkflowUpgraded, level=_LEVEL),
     row_of(K.REDRIVE_WORKFLOW, RedriveWorkflow, reply=WorkflowRedriven, level=RESUME_LEVEL),
-    row_of(K.FORK_WORKFLOW, ForkWorkflow, _fork, reply=WorkflowStarted, level=RESUME_LEVEL),
+    row_of(K.FORK_WORKFLOW, ForkWorkflow, _fork, _forked, level=RESUME_LEVEL),
     row_of(
         K.SUPPLY_VALUES,
         SupplyValues,
