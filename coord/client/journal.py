@@ -162,6 +162,8 @@ class Journal:
             )
             if item.input or item.duration_ms:
                 message.input, message.duration_ms = item.input, item.duration_ms
+            if item.marks:
+                message.marks = item.marks
             size += size_of(message)  # before the outcome is set, because measuring copies it
             if item.outcome:
                 message.outcome = item.outcome

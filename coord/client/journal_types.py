@@ -65,7 +65,8 @@ class JournalEntry(NamedTuple):
     """An entry in a task's journal: a step, side effect, wait or signal. `number` is its position,
     starting at 1. `outcome_bytes` is the size of the outcome, even if the outcome was omitted.
     `signal` is the name of the related signal. Workers use `hint` to distinguish calls with the
-    same key. `detail` is what a command has recorded besides the outcome, as JSON.
+    same key, and `marks` to check a replay. `detail` is what a command has recorded besides the
+    outcome, as JSON.
 
     If the agent records inputs, `input` has the encoded arguments unless the outcome was omitted,
     `input_bytes` is their size, and `duration_ms` is how long the call ran."""
@@ -85,6 +86,7 @@ class JournalEntry(NamedTuple):
     input: bytes = b""
     input_bytes: int = 0
     duration_ms: int = 0
+    marks: str = ""
 
     @property
     def stored_key(self) -> str:
@@ -120,6 +122,7 @@ class JournalWrite(NamedTuple):
     charges: Charges | None = None  # reported with the entry, as in `Limits.charge`
     input: bytes = b""  # see `JournalEntry`
     duration_ms: int = 0
+    marks: str = ""
 
 
 class JournalCall(NamedTuple):

@@ -17,43 +17,43 @@ from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import scheduling_pb2 as coord_dot_v1_dot_scheduling__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/journal.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x19\x63oord/v1/scheduling.proto\"\xa8\x02\n\x0cJournalEntry\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12%\n\x05state\x18\x02 \x01(\x0e\x32\x16.coord.v1.JournalState\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x0f\n\x07outcome\x18\x04 \x01(\x0c\x12\x15\n\routcome_bytes\x18\x05 \x01(\x04\x12\x15\n\rfencing_token\x18\x06 \x01(\x04\x12\x0f\n\x07\x61ttempt\x18\x07 \x01(\r\x12\x0e\n\x06worker\x18\x08 \x01(\t\x12\x17\n\x0fwritten_unix_ms\x18\t \x01(\x04\x12\x0e\n\x06signal\x18\n \x01(\t\x12\x0f\n\x06\x64\x65tail\x18\x8e\x02 \x01(\t\x12\x0e\n\x05input\x18\xb0\x04 \x01(\x0c\x12\x14\n\x0binput_bytes\x18\xb1\x04 \x01(\x04\x12\x14\n\x0b\x64uration_ms\x18\xb2\x04 \x01(\r\"B\n\x0bJournalCall\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x0b\n\x03key\x18\x03 \x01(\t\"\xd8\x01\n\x0bJournalItem\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12%\n\x05state\x18\x03 \x01(\x0e\x32\x16.coord.v1.JournalState\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\x0c\x12\x12\n\nrepeatable\x18\x06 \x01(\x08\x12\"\n\x07\x63harges\x18\x37 \x01(\x0b\x32\x11.coord.v1.Charges\x12\x0e\n\x05input\x18\xb0\x04 \x01(\x0c\x12\x14\n\x0b\x64uration_ms\x18\xb2\x04 \x01(\r\"d\n\x13WriteJournalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12$\n\x05items\x18\x02 \x03(\x0b\x32\x15.coord.v1.JournalItem\"Z\n\rJournalResult\x12\"\n\x05\x65rror\x18\x01 \x01(\x0b\x32\x13.coord.v1.ItemError\x12%\n\x05known\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"j\n\x14WriteJournalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x07results\x18\x02 \x03(\x0b\x32\x17.coord.v1.JournalResult\"\xa8\x01\n\x12ReadJournalRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x14\n\x0c\x61\x66ter_number\x18\x03 \x01(\x04\x12\r\n\x05limit\x18\x04 \x01(\r\x12\x15\n\romit_outcomes\x18\x05 \x01(\x08\x12\x18\n\x0f\x61\x63\x63\x65pt_pointers\x18\xc8\x01 \x01(\x08\x12\x14\n\x0bkeep_inputs\x18\xb0\x04 \x01(\x08\"v\n\x13ReadJournalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\'\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\xbd\x01\n\x0f\x46orkTaskRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\x04\x12\x14\n\x07payload\x18\x04 \x01(\x0cH\x00\x88\x01\x01\x12\x17\n\x0fidempotency_key\x18\x05 \x01(\t\x12&\n\x05trace\x18\xe6\x01 \x01(\x0b\x32\x16.coord.v1.TraceContextB\n\n\x08_payload\"p\n\x10\x46orkTaskResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x04\x12\x0f\n\x07\x65xisted\x18\x04 \x01(\x08\"\xce\x01\n\x12ResolveTaskRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04note\x18\x03 \x01(\x04\x12\r\n\x05rerun\x18\x04 \x01(\x08\x12\x0f\n\x07\x64iscard\x18\x05 \x03(\x04\x12\x0f\n\x07signals\x18\x06 \x03(\t\x12\x10\n\x08\x66oreseen\x18\x07 \x01(\t\x12\x16\n\x0ejournal_length\x18\x08 \x01(\x04\x12\x15\n\rrestart_token\x18\t \x01(\x04\"?\n\x13ResolveTaskResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xed\x01\n\x08Handover\x12\x0e\n\x06worker\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\r\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x15\n\rended_unix_ms\x18\x04 \x01(\x04\x12\x16\n\x0ejournal_length\x18\x05 \x01(\x04\x12\'\n\x07journal\x18\x06 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12,\n\x0copen_effects\x18\x07 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12\x10\n\x08wait_key\x18< \x01(\t\x12\x18\n\x10wait_deadline_ms\x18= \x01(\x04\"O\n\x13SealJournalsRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07serials\x18\x02 \x03(\x04*\x98\x02\n\x0cJournalState\x12\x1d\n\x19JOURNAL_STATE_UNSPECIFIED\x10\x00\x12\x16\n\x12JOURNAL_STATE_STEP\x10\x01\x12\x1e\n\x1aJOURNAL_STATE_EFFECT_BEGUN\x10\x02\x12\x1d\n\x19JOURNAL_STATE_EFFECT_DONE\x10\x03\x12!\n\x1dJOURNAL_STATE_EFFECT_NOT_DONE\x10\x04\x12\x18\n\x14JOURNAL_STATE_SIGNAL\x10\x05\x12\x1e\n\x1aJOURNAL_STATE_SIGNAL_TAKEN\x10\x06\x12\x18\n\x14JOURNAL_STATE_WAITED\x10\x07\x12\x1b\n\x17JOURNAL_STATE_TIMED_OUT\x10\x08\x32\x9d\x02\n\x07Journal\x12\x46\n\x05Write\x12\x1d.coord.v1.WriteJournalRequest\x1a\x1e.coord.v1.WriteJournalResponse\x12\x43\n\x04Read\x12\x1c.coord.v1.ReadJournalRequest\x1a\x1d.coord.v1.ReadJournalResponse\x12=\n\x04\x46ork\x12\x19.coord.v1.ForkTaskRequest\x1a\x1a.coord.v1.ForkTaskResponse\x12\x46\n\x07Resolve\x12\x1c.coord.v1.ResolveTaskRequest\x1a\x1d.coord.v1.ResolveTaskResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/journal.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x19\x63oord/v1/scheduling.proto\"\xb8\x02\n\x0cJournalEntry\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12%\n\x05state\x18\x02 \x01(\x0e\x32\x16.coord.v1.JournalState\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x0f\n\x07outcome\x18\x04 \x01(\x0c\x12\x15\n\routcome_bytes\x18\x05 \x01(\x04\x12\x15\n\rfencing_token\x18\x06 \x01(\x04\x12\x0f\n\x07\x61ttempt\x18\x07 \x01(\r\x12\x0e\n\x06worker\x18\x08 \x01(\t\x12\x17\n\x0fwritten_unix_ms\x18\t \x01(\x04\x12\x0e\n\x06signal\x18\n \x01(\t\x12\x0f\n\x06\x64\x65tail\x18\x8e\x02 \x01(\t\x12\x0e\n\x05input\x18\xb0\x04 \x01(\x0c\x12\x14\n\x0binput_bytes\x18\xb1\x04 \x01(\x04\x12\x14\n\x0b\x64uration_ms\x18\xb2\x04 \x01(\r\x12\x0e\n\x05marks\x18\xf6\x04 \x01(\t\"B\n\x0bJournalCall\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x0b\n\x03key\x18\x03 \x01(\t\"\xe8\x01\n\x0bJournalItem\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12%\n\x05state\x18\x03 \x01(\x0e\x32\x16.coord.v1.JournalState\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\x0c\x12\x12\n\nrepeatable\x18\x06 \x01(\x08\x12\"\n\x07\x63harges\x18\x37 \x01(\x0b\x32\x11.coord.v1.Charges\x12\x0e\n\x05input\x18\xb0\x04 \x01(\x0c\x12\x14\n\x0b\x64uration_ms\x18\xb2\x04 \x01(\r\x12\x0e\n\x05marks\x18\xf6\x04 \x01(\t\"d\n\x13WriteJournalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12$\n\x05items\x18\x02 \x03(\x0b\x32\x15.coord.v1.JournalItem\"Z\n\rJournalResult\x12\"\n\x05\x65rror\x18\x01 \x01(\x0b\x32\x13.coord.v1.ItemError\x12%\n\x05known\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"j\n\x14WriteJournalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x07results\x18\x02 \x03(\x0b\x32\x17.coord.v1.JournalResult\"\xa8\x01\n\x12ReadJournalRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x14\n\x0c\x61\x66ter_number\x18\x03 \x01(\x04\x12\r\n\x05limit\x18\x04 \x01(\r\x12\x15\n\romit_outcomes\x18\x05 \x01(\x08\x12\x18\n\x0f\x61\x63\x63\x65pt_pointers\x18\xc8\x01 \x01(\x08\x12\x14\n\x0bkeep_inputs\x18\xb0\x04 \x01(\x08\"v\n\x13ReadJournalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\'\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\xbd\x01\n\x0f\x46orkTaskRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\x04\x12\x14\n\x07payload\x18\x04 \x01(\x0cH\x00\x88\x01\x01\x12\x17\n\x0fidempotency_key\x18\x05 \x01(\t\x12&\n\x05trace\x18\xe6\x01 \x01(\x0b\x32\x16.coord.v1.TraceContextB\n\n\x08_payload\"p\n\x10\x46orkTaskResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x04\x12\x0f\n\x07\x65xisted\x18\x04 \x01(\x08\"\xce\x01\n\x12ResolveTaskRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04note\x18\x03 \x01(\x04\x12\r\n\x05rerun\x18\x04 \x01(\x08\x12\x0f\n\x07\x64iscard\x18\x05 \x03(\x04\x12\x0f\n\x07signals\x18\x06 \x03(\t\x12\x10\n\x08\x66oreseen\x18\x07 \x01(\t\x12\x16\n\x0ejournal_length\x18\x08 \x01(\x04\x12\x15\n\rrestart_token\x18\t \x01(\x04\"?\n\x13ResolveTaskResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xed\x01\n\x08Handover\x12\x0e\n\x06worker\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\r\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x15\n\rended_unix_ms\x18\x04 \x01(\x04\x12\x16\n\x0ejournal_length\x18\x05 \x01(\x04\x12\'\n\x07journal\x18\x06 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12,\n\x0copen_effects\x18\x07 \x03(\x0b\x32\x16.coord.v1.JournalEntry\x12\x10\n\x08wait_key\x18< \x01(\t\x12\x18\n\x10wait_deadline_ms\x18= \x01(\x04\"O\n\x13SealJournalsRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07serials\x18\x02 \x03(\x04*\x98\x02\n\x0cJournalState\x12\x1d\n\x19JOURNAL_STATE_UNSPECIFIED\x10\x00\x12\x16\n\x12JOURNAL_STATE_STEP\x10\x01\x12\x1e\n\x1aJOURNAL_STATE_EFFECT_BEGUN\x10\x02\x12\x1d\n\x19JOURNAL_STATE_EFFECT_DONE\x10\x03\x12!\n\x1dJOURNAL_STATE_EFFECT_NOT_DONE\x10\x04\x12\x18\n\x14JOURNAL_STATE_SIGNAL\x10\x05\x12\x1e\n\x1aJOURNAL_STATE_SIGNAL_TAKEN\x10\x06\x12\x18\n\x14JOURNAL_STATE_WAITED\x10\x07\x12\x1b\n\x17JOURNAL_STATE_TIMED_OUT\x10\x08\x32\x9d\x02\n\x07Journal\x12\x46\n\x05Write\x12\x1d.coord.v1.WriteJournalRequest\x1a\x1e.coord.v1.WriteJournalResponse\x12\x43\n\x04Read\x12\x1c.coord.v1.ReadJournalRequest\x1a\x1d.coord.v1.ReadJournalResponse\x12=\n\x04\x46ork\x12\x19.coord.v1.ForkTaskRequest\x1a\x1a.coord.v1.ForkTaskResponse\x12\x46\n\x07Resolve\x12\x1c.coord.v1.ResolveTaskRequest\x1a\x1d.coord.v1.ResolveTaskResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.journal_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_JOURNALSTATE']._serialized_start=2167
-  _globals['_JOURNALSTATE']._serialized_end=2447
+  _globals['_JOURNALSTATE']._serialized_start=2199
+  _globals['_JOURNALSTATE']._serialized_end=2479
   _globals['_JOURNALENTRY']._serialized_start=87
-  _globals['_JOURNALENTRY']._serialized_end=383
-  _globals['_JOURNALCALL']._serialized_start=385
-  _globals['_JOURNALCALL']._serialized_end=451
-  _globals['_JOURNALITEM']._serialized_start=454
-  _globals['_JOURNALITEM']._serialized_end=670
-  _globals['_WRITEJOURNALREQUEST']._serialized_start=672
-  _globals['_WRITEJOURNALREQUEST']._serialized_end=772
-  _globals['_JOURNALRESULT']._serialized_start=774
-  _globals['_JOURNALRESULT']._serialized_end=864
-  _globals['_WRITEJOURNALRESPONSE']._serialized_start=866
-  _globals['_WRITEJOURNALRESPONSE']._serialized_end=972
-  _globals['_READJOURNALREQUEST']._serialized_start=975
-  _globals['_READJOURNALREQUEST']._serialized_end=1143
-  _globals['_READJOURNALRESPONSE']._serialized_start=1145
-  _globals['_READJOURNALRESPONSE']._serialized_end=1263
-  _globals['_FORKTASKREQUEST']._serialized_start=1266
-  _globals['_FORKTASKREQUEST']._serialized_end=1455
-  _globals['_FORKTASKRESPONSE']._serialized_start=1457
-  _globals['_FORKTASKRESPONSE']._serialized_end=1569
-  _globals['_RESOLVETASKREQUEST']._serialized_start=1572
-  _globals['_RESOLVETASKREQUEST']._serialized_end=1778
-  _globals['_RESOLVETASKRESPONSE']._serialized_start=1780
-  _globals['_RESOLVETASKRESPONSE']._serialized_end=1843
-  _globals['_HANDOVER']._serialized_start=1846
-  _globals['_HANDOVER']._serialized_end=2083
-  _globals['_SEALJOURNALSREQUEST']._serialized_start=2085
-  _globals['_SEALJOURNALSREQUEST']._serialized_end=2164
-  _globals['_JOURNAL']._serialized_start=2450
-  _globals['_JOURNAL']._serialized_end=2735
+  _globals['_JOURNALENTRY']._serialized_end=399
+  _globals['_JOURNALCALL']._serialized_start=401
+  _globals['_JOURNALCALL']._serialized_end=467
+  _globals['_JOURNALITEM']._serialized_start=470
+  _globals['_JOURNALITEM']._serialized_end=702
+  _globals['_WRITEJOURNALREQUEST']._serialized_start=704
+  _globals['_WRITEJOURNALREQUEST']._serialized_end=804
+  _globals['_JOURNALRESULT']._serialized_start=806
+  _globals['_JOURNALRESULT']._serialized_end=896
+  _globals['_WRITEJOURNALRESPONSE']._serialized_start=898
+  _globals['_WRITEJOURNALRESPONSE']._serialized_end=1004
+  _globals['_READJOURNALREQUEST']._serialized_start=1007
+  _globals['_READJOURNALREQUEST']._serialized_end=1175
+  _globals['_READJOURNALRESPONSE']._serialized_start=1177
+  _globals['_READJOURNALRESPONSE']._serialized_end=1295
+  _globals['_FORKTASKREQUEST']._serialized_start=1298
+  _globals['_FORKTASKREQUEST']._serialized_end=1487
+  _globals['_FORKTASKRESPONSE']._serialized_start=1489
+  _globals['_FORKTASKRESPONSE']._serialized_end=1601
+  _globals['_RESOLVETASKREQUEST']._serialized_start=1604
+  _globals['_RESOLVETASKREQUEST']._serialized_end=1810
+  _globals['_RESOLVETASKRESPONSE']._serialized_start=1812
+  _globals['_RESOLVETASKRESPONSE']._serialized_end=1875
+  _globals['_HANDOVER']._serialized_start=1878
+  _globals['_HANDOVER']._serialized_end=2115
+  _globals['_SEALJOURNALSREQUEST']._serialized_start=2117
+  _globals['_SEALJOURNALSREQUEST']._serialized_end=2196
+  _globals['_JOURNAL']._serialized_start=2482
+  _globals['_JOURNAL']._serialized_end=2767
 # @@protoc_insertion_point(module_scope)

@@ -30,7 +30,7 @@ JOURNAL_STATE_WAITED: JournalState
 JOURNAL_STATE_TIMED_OUT: JournalState
 
 class JournalEntry(_message.Message):
-    __slots__ = ("number", "state", "key", "outcome", "outcome_bytes", "fencing_token", "attempt", "worker", "written_unix_ms", "signal", "detail", "input", "input_bytes", "duration_ms")
+    __slots__ = ("number", "state", "key", "outcome", "outcome_bytes", "fencing_token", "attempt", "worker", "written_unix_ms", "signal", "detail", "input", "input_bytes", "duration_ms", "marks")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +45,7 @@ class JournalEntry(_message.Message):
     INPUT_FIELD_NUMBER: _ClassVar[int]
     INPUT_BYTES_FIELD_NUMBER: _ClassVar[int]
     DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    MARKS_FIELD_NUMBER: _ClassVar[int]
     number: int
     state: JournalState
     key: str
@@ -59,7 +60,8 @@ class JournalEntry(_message.Message):
     input: bytes
     input_bytes: int
     duration_ms: int
-    def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ..., detail: _Optional[str] = ..., input: _Optional[bytes] = ..., input_bytes: _Optional[int] = ..., duration_ms: _Optional[int] = ...) -> None: ...
+    marks: str
+    def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ..., detail: _Optional[str] = ..., input: _Optional[bytes] = ..., input_bytes: _Optional[int] = ..., duration_ms: _Optional[int] = ..., marks: _Optional[str] = ...) -> None: ...
 
 class JournalCall(_message.Message):
     __slots__ = ("task_id", "fencing_token", "key")
@@ -72,7 +74,7 @@ class JournalCall(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ...) -> None: ...
 
 class JournalItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable", "charges", "input", "duration_ms")
+    __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable", "charges", "input", "duration_ms", "marks")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +84,7 @@ class JournalItem(_message.Message):
     CHARGES_FIELD_NUMBER: _ClassVar[int]
     INPUT_FIELD_NUMBER: _ClassVar[int]
     DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    MARKS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     state: JournalState
@@ -91,7 +94,8 @@ class JournalItem(_message.Message):
     charges: _scheduling_pb2.Charges
     input: bytes
     duration_ms: int
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: bool = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ..., input: _Optional[bytes] = ..., duration_ms: _Optional[int] = ...) -> None: ...
+    marks: str
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: bool = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ..., input: _Optional[bytes] = ..., duration_ms: _Optional[int] = ..., marks: _Optional[str] = ...) -> None: ...
 
 class WriteJournalRequest(_message.Message):
     __slots__ = ("header", "items")

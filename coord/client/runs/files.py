@@ -68,6 +68,7 @@ class _Entry(pydantic.BaseModel):
     input: _Data = b""
     duration_ms: _Count = 0
     detail: _Text = ""
+    marks: _Text = ""
     signal: _Text = ""
     fencing_token: _Count
     attempt: _Count

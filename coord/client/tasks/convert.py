@@ -240,6 +240,7 @@ def journal_entry(entry: journal_pb2.JournalEntry) -> JournalEntry:
         entry.input,
         entry.input_bytes,
         entry.duration_ms,
+        entry.marks,
     )
 
 

@@ -81,6 +81,7 @@ from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
 
+_MARKS_LEVEL: Final = 10
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
@@ -90,6 +91,7 @@ _WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryStat
 _STATES: Final = frozenset(int(state) for state in _WRITTEN)
 _STATE_NAMES: Final = ", ".join(state.name for state in _WRITTEN)
 _WITH_OUTCOME: Final = frozenset({int(EntryState.STEP), int(EntryState.DONE)})
+_MAX_MARKS_BYTES: Final = 1_024
 _EMPTY: Final = Journal()  # never changed
 _HEDGED_EFFECT: Final = (
     "a hedged task cannot use ctx.once, because its second copy would repeat the effect: remove"
@@ -111,6 +113,7 @@ class JournalItem:
     report: Charges | None = None  # it counts whether or not the entry is written
     input: bytes = field(default=b"", hash=False)  # the leader may replace it with `NO_SPACE`
     duration_ms: int = 0
+    marks: str = field(default="", hash=False)
 
 
 @dataclass(slots=True)
@@ -152,6 +155,7 @@ def _validate_item(item: JournalItem) -> Rejected | None:
         or check_utf8_size("key", item.key, LIMITS.max_journal_key_bytes)
         or check_bytes("outcome", item.outcome, LIMITS.max_payload_bytes)
         or (None if item.report is None else check_report(item.report))
+        or (check_utf8_size("marks", item.marks, _MAX_MARKS_BYTES) if item.marks else None)
     )
 
 
@@ -240,6 +244,7 @@ def _may_begin_again(entry: Entry, item: JournalItem) -> bool:
 def _entry_by(ctx: Context, task: Task, lease: Lease, item: JournalItem) -> Entry:
     token, attempt, worker = task.token, task.attempt, lease.worker
     entry = Entry(item.key, item.state, item.outcome, token, attempt, worker, ctx.wall_ms)
+    entry.marks = item.marks
     if item.input:
         entry.input, entry.duration_ms = item.input, item.duration_ms
     return entry
@@ -306,6 +311,7 @@ WRITE: Final = CommandSpec(
         compression_trim("items", "outcome"),
         Trim(INPUTS_LEVEL, legacy.without_inputs, optional=True),
         Trim(CALLS_LEVEL, legacy.without_calls, optional=True),
+        Trim(_MARKS_LEVEL, legacy.without_marks, optional=True),
     ),
 )
 

@@ -19,6 +19,11 @@ def without_inputs(command: Any) -> None:
         item.input, item.duration_ms = b"", 0
 
 
+def without_marks(command: Any) -> None:
+    for item in command.items:
+        item.marks = ""
+
+
 def without_charges(command: Any) -> None:
     for item in command.items:
         item.report = None

@@ -10,6 +10,8 @@ share in memory. The *body* has these fields for each entry, with numbers as var
    its outcome plus one (0: the next reference).
 4. The bytes of these three.
 
+The pattern of an entry with marks has them as a fourth element.
+
 If any entry has an input, the body continues with each entry's duration, the length of its input
 plus one (0: the next reference), and the input's bytes.
 
@@ -19,7 +21,7 @@ from __future__ import annotations
 
 import json
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
@@ -85,16 +87,25 @@ def input_refs_of(packed: Packed) -> list[Ref]:
     return refs[header.refs - header.input_refs :]
 
 
-def pack(entries: list[Fields], size: int, inputs: Sequence[Input] = ()) -> Packed:
-    """Return the packed form."""
-    patterns: dict[tuple[int, str | None, str], int] = {}
+def pack(
+    entries: list[Fields],
+    size: int,
+    inputs: Sequence[Input] = (),
+    marks: Mapping[int, str] | None = None,
+) -> Packed:
+    """Return the packed form. `marks` has those of the entries that have any, by index."""
+    patterns: dict[tuple[Any, ...], int] = {}
     refs: list[Ref] = []
     body = bytearray()
     previous: tuple[Any, ...] = ()
     previous_ms = 0
-    for key, state, outcome, token, attempt, worker, wall_ms, signal, detail in entries:
+    for at, fields in enumerate(entries):
+        key, state, outcome, token, attempt, worker, wall_ms, signal, detail = fields
         prefix, name, hint = _split_key(key)
-        pattern = patterns.setdefault((state, prefix, hint), len(patterns))
+        shared = (
+            (state, prefix, hint, marks[at]) if marks and at in marks else (state, prefix, hint)
+        )
+        pattern = patterns.setdefault(shared, len(patterns))
         rest: tuple[Any, ...] = (token, attempt, worker, signal, detail)
         extras = b"" if rest == previous else _JSON.encode(rest).encode()
         if isinstance(outcome, Ref):
@@ -123,20 +134,23 @@ def pack(entries: list[Fields], size: int, inputs: Sequence[Input] = ()) -> Pack
 
 def unpack(packed: Packed) -> list[Fields]:
     """Return the entries that were packed."""
-    return unpack_with_inputs(packed)[0]
+    return unpack_all(packed)[0]
 
 
-def unpack_with_inputs(packed: Packed) -> tuple[list[Fields], list[Input]]:
-    """Return the entries, and the input of each unless none has one."""
+def unpack_all(packed: Packed) -> tuple[list[Fields], list[Input], dict[int, str]]:
+    """Return the entries, the input of each unless none has one, and the marks by index."""
     header, refs, body = _split(packed)
     refs.reverse()
     patterns = json.loads(packed.patterns.decode())
     entries: list[Fields] = []
     token = attempt = wall_ms = at = 0
     worker = signal = detail = ""
-    for _ in range(header.length):
+    marks: dict[int, str] = {}
+    for index in range(header.length):
         (pattern, zigzag, name_bytes, extra_bytes, length), at = _read_varints(body, at, 5)
-        state, prefix, hint = patterns[pattern]
+        state, prefix, hint, *more = patterns[pattern]
+        if more:
+            marks[index] = more[0]
         wall_ms += (~zigzag if zigzag & 1 else zigzag) // 2
         name, at = body[at : at + name_bytes], at + name_bytes
         key = (name.decode() if prefix is None else prefix + name.hex()) + hint
@@ -154,7 +168,7 @@ def unpack_with_inputs(packed: Packed) -> tuple[list[Fields], list[Input]]:
         (duration_ms, length), at = _read_varints(body, at, 2)
         inputs.append((body[at : at + length - 1] if length else refs.pop(), duration_ms))
         at += max(0, length - 1)
-    return entries, inputs
+    return entries, inputs, marks
 
 
 def encode_packed(serial: int, packed: Packed) -> Row:

@@ -25,7 +25,7 @@ from coord.core.journal.packing import (
     encode_packed,
     header_of,
     pack,
-    unpack_with_inputs,
+    unpack_all,
 )
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.mail import MAILBOX
@@ -84,11 +84,12 @@ class Entry:
     detail: str = ""  # see `coord.core.journal.calls`
     input: Value = b""  # see `coord.core.journal.inputs`
     duration_ms: int = 0  # only with an input
+    marks: str = ""  # describes the call; only workers read it
 
     @property
     def size(self) -> int:
         """The bytes that it counts for, without its input."""
-        return entry_size(self.key, self.outcome, self.signal) + len(self.detail)
+        return entry_size(self.key, self.outcome, self.signal) + len(self.detail + self.marks)
 
     @property
     def is_discarded(self) -> bool:
@@ -182,9 +183,10 @@ def _encode_entry(at: EntryId, entry: Entry) -> Row:
     """The name of a signal precedes its value and a zero byte, or follows the row if the value is a
     reference or the entry has a detail."""
     outcome, rest = entry.outcome, (entry.token, entry.attempt, entry.worker, entry.wall_ms)
-    if entry.input:
+    if entry.input or entry.marks:
         more = (entry.signal, entry.detail, entry.input, entry.duration_ms)
-        return (*at, entry.key, entry.state, outcome, *rest, *more)
+        row = (*at, entry.key, entry.state, outcome, *rest, *more)
+        return (*row, entry.marks) if entry.marks else row
     if entry.detail:
         return (*at, entry.key, entry.state, outcome, *rest, entry.signal, entry.detail)
     if not entry.signal:
@@ -229,10 +231,12 @@ class Storage:
     def decoded(self, serial: int) -> tuple[Journal, list[Entry]]:
         """Return the index and the entries of a sealed journal, for reading only."""
         if self._decoded is None or self._decoded[0] != serial:
-            fields, inputs = unpack_with_inputs(self.sealed[serial])
+            fields, inputs, marks = unpack_all(self.sealed[serial])
             journal, entries = Journal(), [Entry(*one) for one in fields]
             for at, (given, duration_ms) in enumerate(inputs):
                 entries[at].input, entries[at].duration_ms = given, duration_ms
+            for at, text in marks.items():
+                entries[at].marks = text
             for number, entry in enumerate(entries, 1):
                 journal.count(self._limits, entry)
                 journal.note(number, entry)
@@ -244,7 +248,8 @@ class Storage:
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal, e.detail)
             for e in entries
         ]
-        packed = pack(fields, size, [(e.input, e.duration_ms) for e in entries])
+        marks = {at: entry.marks for at, entry in enumerate(entries) if entry.marks}
+        packed = pack(fields, size, [(e.input, e.duration_ms) for e in entries], marks)
         self.sealed.insert(serial, packed)
         self.saved_bytes += header_of(packed).saved_bytes
 

@@ -102,4 +102,4 @@ def test_the_packed_form_never_changes() -> None:
     body = b'\0\0\x01\x0f\x01a[7,1,"w","",""]\0\0\x01\0\x01b\x05\x03{}\x06\0'
     row = (9, 3, 2, 100, b'[[1,null,""]]', body, ref, 1, 3)
     assert packing.encode_packed(9, packing.pack(entries, 100, inputs)) == row
-    assert packing.unpack_with_inputs(packing.decode_packed(row)[1]) == (entries, inputs)
+    assert packing.unpack_all(packing.decode_packed(row)[1]) == (entries, inputs, {})

@@ -59,6 +59,7 @@ def _write(m: pb.WriteJournalRequest) -> WriteJournal:
                 charges_in(item.charges) if item.HasField("charges") else None,
                 item.input,
                 item.duration_ms,
+                item.marks,
             )
             for item in m.items
         ]

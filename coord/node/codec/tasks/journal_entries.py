@@ -34,6 +34,7 @@ def entry_message(
         written_unix_ms=entry.wall_ms,
         signal=entry.signal,
         detail=entry.detail,
+        marks=entry.marks,
     )
     if entry.input:
         message.input_bytes, message.duration_ms = size_of(entry.input), entry.duration_ms
