@@ -10,11 +10,10 @@ from typing import Any, NoReturn
 
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.base.tracing import note_model_call
-from agentnode.errors import ReplayError, TaskCancelledError
+from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.dry_run import DryRun
-from agentnode.replay.changes.parking import Change
 from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
@@ -35,6 +34,7 @@ def record_model_call(ctx: BaseContext, call: dict[str, Any], requested_model: s
     """Report the fields of a coord.v1.ModelCall, and trace it. Without a `latency_ms`, the call is
     taken to have begun with its step, or when the step's previous call ended."""
     if (step := current_step()) is not None:
+        step.note_payment()
         began_s, step.timed_from_s = step.timed_from_s, clock.now_s()
         latency_ms = round((step.timed_from_s - began_s) * 1000)
         call = {"step": split_key(step.slot.key)[0], "latency_ms": latency_ms, **call}
@@ -89,12 +89,7 @@ def parks_on_change(ctx: BaseContext) -> bool:
 
 async def park(ctx: BaseContext, reason: str) -> NoReturn:
     """Park a run that the deployed code cannot continue, or fail it if it may not be parked."""
-    run = ctx._run
-    if run.guard is not None:
-        run.check()
-        run.guard.change = run.guard.change or Change(reason, None, [])
-        await run.park(run.origin())
-    run.break_with(ReplayError(reason))
+    await ctx._run.refuse(ctx._run.origin(), reason)
 
 
 def was_parked(ctx: BaseContext, reason: str) -> bool:

@@ -121,7 +121,7 @@ class Approval:
                 raise PermanentError(f"approval {name!r} cannot be requested: {error}") from None
 
         run, call = self._run, self._call(name, content)
-        has_resumed, checkpoint = run.has_resumed, run.checkpoint
+        has_resumed, checkpoint = run.has_resumed, run.marker.checkpoint
         if self._on_loop is None:
             entry = await perform(run, call, self._origin, send)
         else:

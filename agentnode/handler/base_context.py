@@ -25,9 +25,8 @@ from agentnode.base.spending import knows_its_step
 from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
-from agentnode.handler.messages import note_key_read
+from agentnode.replay.asides import note_key_read
 from agentnode.replay.changes.rounds import UNCOUNTED_CHARGE
-from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord.client import Fence
@@ -130,7 +129,7 @@ class BaseContext:
                 " inside the function that you pass to ctx.step or ctx.once, and pass it to any"
                 " thread that the function starts"
             )
-        note_key_read(self._run, step.slot)
+        note_key_read(self._run, step)
         return self._run.keys.key_of(step.slot, step.timeline)
 
     @property
@@ -161,8 +160,8 @@ class BaseContext:
             raise ValueError(
                 f"a checkpoint can have at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
             )
+        self._run.save_checkpoint(data)
         self._held.report(checkpoint=data)
-        self._run.checkpoint = checkpoint_mark(data)
         self._tell()
 
     def report_progress(self, fraction: float) -> None:
@@ -247,6 +246,8 @@ class BaseContext:
             raise ValueError(f"amount must be 0 or more, not {amount}")
         self._check_process()
         in_step = self._is_in_step()
+        if (step := current_step()) is not None:
+            step.note_payment()
         if not self._held.spending.add(limit, amount, in_step=in_step):
             warn_uncounted(self._held, str(limit))
             return

@@ -23,6 +23,7 @@ from typing import Any, Final, TypeVar
 from agentnode.base.ports import CoordError, JournalEntry, JournalState
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, WaitTimeoutError
 from agentnode.handler.messages import watched
+from agentnode.replay.arguments import target_mark
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.commands import command_of
@@ -42,6 +43,7 @@ T = TypeVar("T")
 
 _BOARDS_LEVEL: Final = 8
 _CALLED_DIRECTLY: Final = "local"  # the task id that `agentnode.sdk.local` makes up
+_READS: Final = ("get", "list", "watch")
 _SHOWN_CHARS: Final = 40  # of a key, in the names of journal entries and signals
 
 
@@ -250,9 +252,14 @@ class BoardCalls:
         """Return a call whose journal entry shows the key."""
         check_text("a board key", key)
         scope = [self._name, self._workflow_id]
-        call = command_of(f"board.{what}", [*scope, key, *arguments], None, origin)
-        name, _, hashed = call.identity.rpartition(":")
-        return call._replace(identity=f"{name} {key[:_SHOWN_CHARS]!r}:{hashed}") if key else call
+        target = "" if what in _READS else target_mark([*scope, key])
+        call = command_of(f"board.{what}", [*scope, key, *arguments], None, origin, target)
+
+        def showing_key(identity: str) -> str:
+            name, _, hashed = identity.rpartition(":")
+            return f"{name} {key[:_SHOWN_CHARS]!r}:{hashed}" if key and identity else identity
+
+        return call._replace(identity=showing_key(call.identity), former=showing_key(call.former))
 
     def _then(
         self, read: Callable[[], Awaitable[T]], then: Callable[[T], Any]

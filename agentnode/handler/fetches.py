@@ -2,7 +2,10 @@
 
 Durable calls after a fetch belong to its messages. A restarted handler that fetched other messages
 would apply those outcomes to them, so the deliveries are recorded before the next durable call and
-returned again on replay. A handler that makes no such call records nothing."""
+returned again on replay. A handler that makes no such call records nothing.
+
+A handler that resumes at a checkpoint has finished the fetches of the rounds before it, so it does
+not get those again."""
 
 from __future__ import annotations
 
@@ -19,8 +22,11 @@ from typing import Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import ReplayError, TaskCancelledError
+from agentnode.replay import flow
 from agentnode.replay.calls import Kind
+from agentnode.replay.hints import differ_in_unchanged_code
 from agentnode.replay.journal import Written
+from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord.client import Delivery
@@ -50,8 +56,9 @@ class _Progress:
     """What one run has fetched from one subscription."""
 
     entries: int = 0  # that were replayed or written
+    is_current: bool = False  # it has reached the entries that follow its checkpoint
     replaces: bool = False  # the next entry takes the place of the last one
-    unrecorded: list[list[Delivery]] = field(default_factory=list)
+    unrecorded: list[tuple[list[Delivery], bytes]] = field(default_factory=list)
     unsettled: set[int] = field(default_factory=set)  # offsets in `unrecorded`
     replayed: set[tuple[int, int]] = field(default_factory=set)  # unsettled offsets and tokens
     owed: set[int] = field(default_factory=set)  # offsets whose replayed delivery had expired
@@ -118,6 +125,9 @@ class _ReplayedDeliveries(Deliveries):
         while (entry := self._next_entry(source, progress)) is not None:
             progress.entries += 1
             self._count(entry.outcome)
+            if not progress.is_current and self._is_finished(entry):
+                continue
+            progress.is_current = self._run.has_resumed and not self._is_earlier(entry)
             if found := _decode(entry.outcome)[1]:
                 progress.replayed.update((one.offset, one.token) for one in found)
                 return found
@@ -128,6 +138,28 @@ class _ReplayedDeliveries(Deliveries):
                 return []
         self._check_stop()
         return None
+
+    def _is_earlier(self, entry: JournalEntry) -> bool:
+        """Return whether a fetch was made under another checkpoint than the run has resumed at."""
+        place, resumed_at = (
+            _decode(entry.outcome)[2],
+            checkpoint_mark(self._run.held.claim.checkpoint),
+        )
+        return bool(place) and place[0] != resumed_at
+
+    def _is_finished(self, entry: JournalEntry) -> bool:
+        """Return whether the handler skips a recorded fetch. It still makes one that the same line
+        has made once, outside the loop that saves checkpoints."""
+        run = self._run
+        if not (run.has_resumed and self._is_earlier(entry)):
+            return False
+        site, stack = _decode(entry.outcome)[2][1], flow.stack_of(run.branches, self._thread)
+        is_elsewhere = differ_in_unchanged_code(site, flow.site_of(stack))
+        return is_elsewhere or flow.is_in_saving_loop(run.marker.program, stack)
+
+    @property
+    def _thread(self) -> int:
+        return self._run.branches.thread  # a plain handler blocks while its fetch runs
 
     def _count(self, outcome: bytes) -> None:
         self._entries, self._bytes = self._entries + 1, self._bytes + len(outcome)
@@ -155,8 +187,12 @@ class _ReplayedDeliveries(Deliveries):
         """Keep the latest fetch, and the earlier ones that the handler still holds."""
         offsets = {one.offset for one in found}
         held = progress.unsettled - offsets
-        kept = [batch for batch in progress.unrecorded if any(one.offset in held for one in batch)]
-        progress.unrecorded, progress.unsettled = [*kept, list(found)], held | offsets
+        kept = [
+            batch for batch in progress.unrecorded if any(one.offset in held for one in batch[0])
+        ]
+        site = flow.site_of(flow.stack_of(self._run.branches, self._thread))
+        place = json.dumps([self._run.marker.checkpoint, site]).encode()
+        progress.unrecorded, progress.unsettled = [*kept, (list(found), place)], held | offsets
         self._run.before_call = self._record
 
     def _record(self) -> None:
@@ -180,8 +216,8 @@ class _ReplayedDeliveries(Deliveries):
     def _take_entries(self) -> list[JournalWrite]:
         self._run.before_call, items = None, []
         for source, progress in self._progress.items():
-            for found in progress.unrecorded:
-                outcome = _encode(progress.replaces, found)
+            for found, place in progress.unrecorded:
+                outcome = _encode(progress.replaces, found) + place
                 progress.entries, progress.replaces = progress.entries + 1, False
                 key = _key(source, progress.entries)
                 items.append(JournalWrite(JournalState.STEP, key, outcome))
@@ -205,7 +241,9 @@ def _encode(replaces: bool, deliveries: list[Delivery]) -> bytes:
     return b"".join([b"\0", json.dumps([replaces, rows]).encode(), b"\n", *values])
 
 
-def _decode(outcome: bytes) -> tuple[bool, list[Delivery]]:
+def _decode(outcome: bytes) -> tuple[bool, list[Delivery], list[str]]:
+    """The values are followed by the fetch's checkpoint mark and site, except in release 0.4.0."""
     data = io.BytesIO(outcome)
     replaces, rows = json.loads(data.readline()[1:])
-    return replaces, [Delivery(**{**row, "value": data.read(row["value"])}) for row in rows]
+    found = [Delivery(**{**row, "value": data.read(row["value"])}) for row in rows]
+    return replaces, found, json.loads(data.read() or b"[]")

@@ -10,7 +10,6 @@ import asyncio
 import hashlib
 import inspect
 import json
-import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial
@@ -38,12 +37,12 @@ from agentnode.errors import (
     check_retry_ms,
 )
 from agentnode.replay import signals
+from agentnode.replay.arguments import target_mark
 from agentnode.replay.batches import Burst, collect
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commands import command_of, perform, perform_blocking
 from agentnode.replay.events import WaitOptions
-from agentnode.replay.history import KEY_READ
 from agentnode.replay.run import Run, Send
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.threads import OnLoop
@@ -229,7 +228,9 @@ class Messages:
         async def send(call: JournalCall) -> JournalEntry:
             return await MessageCalls(self._run.services.client()).reply(call, *at, data)
 
-        entry = await self._perform(command_of("reply", at, None, self._origin), send)
+        entry = await self._perform(
+            command_of("reply", at, None, self._origin, target_mark(at)), send
+        )
         return bool(json.loads(entry.detail)["delivered"])
 
     async def _send(
@@ -239,11 +240,12 @@ class Messages:
         data = _data_of(value)
         given = {name: one for name, one in fields.items() if one not in (None, "")}
         digest = {"sha256": hashlib.sha256(data).hexdigest()}
+        target = target_mark([given.get(one) for one in ("mailbox", "group", "topic")], data)
         try:
             identity = digest if isinstance(value, bytes) else value
-            call = command_of(name, [given, identity], key, self._origin)
+            call = command_of(name, [given, identity], key, self._origin, target)
         except PermanentError:  # only the serializer knows how to write it
-            call = command_of(name, [given, digest], key, self._origin)
+            call = command_of(name, [given, digest], key, self._origin, target)
         sender = {SENDER: self._own} if self._own else {}
         headers = {**message_headers(self._run.held), **sender, **given.pop("headers", {})}
         baggage = self._run.held.claim.baggage
@@ -321,20 +323,6 @@ def _is_valid(returns: Any, entry: JournalEntry) -> bool:
     except InvalidMessageError:
         return False
     return True
-
-
-def note_key_read(run: Run, slot: Slot) -> None:
-    """Record that a step of an agent has read its idempotency key. Another instance would get
-    another key, so the cluster must treat the step as an effect if the turn fails."""
-    is_agent = MAILBOX_LABEL in run.held.claim.labels
-    if run.keys.is_noted or not is_agent or slot.address.kind is not Kind.STEP:
-        return
-    run.keys.is_noted = True
-    item = JournalWrite(JournalState.STEP, KEY_READ, b"null")
-    if threading.get_ident() == run.services.loop_thread:
-        run.journal.submit([item], lambda _: None)  # the step's own write reports a failure
-    else:
-        asyncio.run_coroutine_threadsafe(run.journal.write(item), run.services.loop).result()
 
 
 def watched(run: Run, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:

@@ -21,7 +21,7 @@ from agentnode.handler.cells import Declarations
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.replay.inputs.capture import Redact
-from agentnode.replay.marks import source_mark
+from agentnode.replay.program import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 

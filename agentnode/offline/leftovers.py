@@ -47,12 +47,14 @@ def not_replayed(
         address = (address_in(key) or (None,))[0]
         if key in taken or history.is_abandoned(position) or (entry.hint and address is None):
             continue
-        fact = None if address is None else past.facts.get(address.scope)
+        fact = past.facts.get(address.scope) if address and kind is Kind.STEP else None
         if fact is not None and fact.source:
-            is_expected = fact.is_open and not (fact.marks.scope or fact.slot.dropped)
+            is_skipped = past.has_skipped and fact.marks.checkpoint != past.checkpoint
+            is_taken = fact.is_reached or fact.slot.taken
+            is_expected = not (is_taken or is_skipped or fact.marks.scope or fact.slot.dropped)
             if is_expected and fact.slot.scope not in run.off_path:
                 # Later code may have run a changed step again, and left this outcome behind.
-                yield entry, fact.source == past.source or position > run.replayed_to
+                yield entry, fact.source == past.deployed[0] or position > run.replayed_to
         elif not run.has_resumed:
             yield entry, kind is Kind.WAIT or not (is_in_step or steps.may_enclose(position, entry))
 
@@ -70,7 +72,7 @@ class _Steps:
         # The branches inside a step may outlive its failure.
         self._failed = [at for at, (made, _) in self._found.items() if made.slot.failure]
         self._is_sequential = not any(made.origin.branch for made, _ in replayed)
-        self._is_unchanged = past.source == run.source
+        self._is_unchanged = past.deployed[0] == run.source
 
     def may_enclose(self, position: int, inner: JournalEntry) -> bool:
         # An effect keeps the position of its start, and a step has that of its end.

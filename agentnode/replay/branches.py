@@ -78,7 +78,8 @@ class Branches:
         self.passed: dict[str, float] = {}
         self._describer = describer
         self._root_task: asyncio.Task[Any] | None = None
-        self._thread = 0
+        self.thread = 0  # the handler's own, if it runs in one
+        self.cancelled: set[str] = set()  # hints and their stable parts
         self._older_threads: list[threading.Thread] = []
         self._others: dict[asyncio.Task[Any], Branch] = {}
         self._seen: set[tuple[str, str]] = set()
@@ -97,7 +98,7 @@ class Branches:
 
     def watch_thread(self) -> None:
         """Make the current thread the root."""
-        self._thread = threading.get_ident()
+        self.thread = threading.get_ident()
         self._older_threads = threading.enumerate()
 
     @property
@@ -145,19 +146,20 @@ class Branches:
         site, callers = call_site()
         cleanup = sys.exception() is not None
         inside = "" if scope is None else scope.slot.scope
-        if self._thread:
-            hint = "" if threading.get_ident() == self._thread else THREAD
+        if self.thread:
+            hint = "" if threading.get_ident() == self.thread else THREAD
             if hint:
                 self._parents[THREAD] = ""
         else:
-            branch = self._running() if self._others else self.root
+            branch = self.running() if self._others else self.root
             self._note(branch.hint, outermost_code(site))
             hint, cleanup = branch.hint, cleanup or branch.cleanup
         counted = inside, hint, function or site
         order = self._orders[counted] = self._orders.get(counted, 0) + 1
         return Origin(site, callers, hint, scope, cleanup, inside, order)
 
-    def _running(self) -> Branch:
+    def running(self) -> Branch:
+        """Return the branch of the current task."""
         try:
             task = asyncio.current_task()
         except RuntimeError:  # another thread prepares a call for the event loop
@@ -211,7 +213,7 @@ class Branches:
         code = code_of(frame.f_code, frame.f_globals)
         if code.module.startswith(_CLIENT):
             return
-        parent = self._running()
+        parent = self.running()
         parent.timeouts, hint = None, parent.hint
         if not parent.has_spawned and current_step() is None:
             parent.has_spawned = True
@@ -237,7 +239,9 @@ class Branches:
         return branch
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
-        self._others.pop(task, None)
+        branch = self._others.pop(task, None)
+        if task.cancelled() and branch and branch.parent and branch.hint != branch.parent.hint:
+            self.cancelled.update((branch.hint, stable_part(branch.hint)))
         self.on_activity()
 
 

@@ -6,29 +6,34 @@ two attempts. Calls of one identity are told apart by a count and by `hints`."""
 
 from __future__ import annotations
 
-import base64
-import dataclasses
+import asyncio
 import functools
 import hashlib
 import inspect
-import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from types import FunctionType
 from typing import Any, Final, NamedTuple
-
-import pydantic
-import pydantic_core
 
 from agentnode.base.mistakes import missing_function, not_a_function
 from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
 from agentnode.errors import PermanentError, SideEffectNotDoneError
+from agentnode.replay.identities import (
+    ENCODERS,
+    Fields,
+    GeneratedFieldError,
+    all_fields,
+    given_fields,
+    unless_generated,
+    without_defaults,
+)
 from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
+from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.client.serializer.plain import plain_json
 
 MAX_KEY_BYTES: Final = 1_024
-_IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
+_FOLLOW_UPS: Final = ("$task:", "$workflow:", "$reply", "$board:", "$approval:")
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
 
 
@@ -51,6 +56,9 @@ class Call(NamedTuple):
     args: Sequence[Any] = ()
     kwargs: Mapping[str, Any] = _NO_KEYWORDS
     internal: bool = False  # made by the SDK, so it does not appear in traces
+    in_thread: bool = False  # it was written as `ctx.step(asyncio.to_thread, function, ...)`
+    former: str = ""  # the identity with generated fields, under which release 0.4.0 recorded it
+    target: str = ""  # of a message or board write: see `arguments.target_mark`
 
     @property
     def span_name(self) -> str:
@@ -131,24 +139,23 @@ def step_of(
         function = missing_function
     elif not callable(function):
         raise not_a_function("step", function)
+    in_thread = function is asyncio.to_thread and key is None and bool(args) and callable(args[0])
+    if in_thread:
+        function, args = args[0], args[1:]
+    former = ""
     if key is not None:
         name = identity = check_key(key)
     else:
         context = [{"keywords": kwargs, "inside": scope}] if kwargs or scope else []
-        name, identity = _identity(function, args, context, _without_defaults)
-    returns = return_type(function, name)
-    return Call(Kind.STEP, identity, key is not None, returns, function, args, kwargs)
-
-
-def has_changed_arguments(call: Call, scope: str) -> bool:
-    """Return whether the arguments of a step no longer give its identity."""
-    assert call.function is not None
-    if call.named or _IMMUTABLE.issuperset(map(type, (*call.args, *call.kwargs.values()))):
-        return False
-    try:
-        return step_of(call.function, call.args, call.kwargs, None, scope).identity != call.identity
-    except PermanentError:
-        return True
+        try:
+            name, identity = _identity(function, args, context, unless_generated)
+        except GeneratedFieldError:
+            name, identity = _identity(function, args, context, given_fields)
+            former = _identity(function, args, context, without_defaults)[1]
+    returns, named = return_type(function, name), key is not None
+    return Call(
+        Kind.STEP, identity, named, returns, function, args, kwargs, False, in_thread, former
+    )
 
 
 def effect_of(
@@ -183,8 +190,21 @@ def effect_of(
 def wait_of(signals: Sequence[str], key: str | None) -> Call:
     """Return the call of a wait for these signals, or of a sleep if there are none."""
     if key is not None:
-        return Call(Kind.WAIT, check_key(key), True)
-    return Call(Kind.WAIT, "|".join(signals) or "sleep", False)
+        return Call(Kind.WAIT, check_key(key), True, args=signals)
+    return Call(Kind.WAIT, "|".join(signals) or "sleep", False, args=signals)
+
+
+def is_decision(signals: Sequence[str]) -> bool:
+    """Return whether a wait for these signals is the handler's own, and does not merely follow up
+    on a child, a request, an approval or a board."""
+    return any(not one.startswith(_FOLLOW_UPS) for one in signals)
+
+
+def wait_words(signals: Sequence[str]) -> tuple[str, ...]:
+    """Return the methods of the context that make such a wait."""
+    if any(one.startswith(MAILBOX_SIGNAL) for one in signals):
+        return "receive", "receive_message", "receive_batch"
+    return ("wait", "wait_any") if signals else ("sleep",)
 
 
 def legacy_identities(call: Call) -> list[str]:
@@ -193,7 +213,7 @@ def legacy_identities(call: Call) -> list[str]:
     assert call.function is not None
     if call.kwargs:
         return []
-    forms = (_all_fields, _without_defaults)
+    forms = (all_fields, without_defaults)
     found = []
     for fields in forms:
         try:
@@ -211,79 +231,19 @@ def check_key(key: str) -> str:
 
 
 def _identity(
-    function: Callable[..., Any],
-    args: Sequence[Any],
-    context: list[Any],
-    fields: Callable[[Any], dict[str, Any]],
+    function: Callable[..., Any], args: Sequence[Any], context: list[Any], fields: Fields
 ) -> tuple[str, str]:
-    """Return the function's name, and the same with a hash that every process computes for equal
-    arguments."""
+    """Return the function's name, and the same with a hash of the arguments."""
     parts = [args]
     while isinstance(function, functools.partial):
         parts += [function.args, function.keywords]  # type: ignore[list-item]
         function = function.func
     name = name_of(function)[:200]
     try:
-        text = _ENCODERS[fields].encode(parts + context)
+        text = ENCODERS[fields].encode(parts + context)
     except (TypeError, ValueError, RecursionError) as error:
         raise PermanentError(
-            f"the arguments of {name!r} cannot identify the call ({text_of(error)}): give the "
-            "call a key"
+            f"the arguments of {name!r} cannot identify the call ({text_of(error)}): pass only"
+            " plain data, or give the call a key that no other call of the task has"
         ) from None
     return name, f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"
-
-
-def _plain(fields: Callable[[Any], dict[str, Any]], value: object) -> object:
-    """Return the stand-in for an argument that is not JSON."""
-    if isinstance(value, bytes | bytearray):
-        return {"bytes": base64.b64encode(value).decode()}
-    if isinstance(value, set | frozenset):
-        default = functools.partial(_plain, fields)
-        return sorted(json.dumps(one, sort_keys=True, default=default) for one in value)
-    if _has_fields(value):
-        return fields(value)
-    if isinstance(value, Iterator):
-        raise TypeError("hashing an iterator would consume it")
-    return pydantic_core.to_jsonable_python(value)
-
-
-def _has_fields(value: object) -> bool:
-    is_dataclass = dataclasses.is_dataclass(value) and not isinstance(value, type)
-    return is_dataclass or isinstance(value, pydantic.BaseModel)
-
-
-def _all_fields(value: Any) -> dict[str, Any]:
-    if isinstance(value, pydantic.BaseModel):
-        return dict(value)
-    return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
-
-
-def _without_defaults(value: Any) -> dict[str, Any]:
-    """Return the fields that differ from their defaults, so that adding one keeps the hash."""
-    declared: Mapping[str, Any]
-    if isinstance(value, pydantic.BaseModel):
-        declared = type(value).model_fields
-    else:
-        declared = value.__dataclass_fields__
-    return {
-        name: one
-        for name, one in _all_fields(value).items()
-        if name not in declared or not _is_default(one, declared[name])
-    }
-
-
-def _is_default(value: Any, field: Any) -> bool:
-    if field.default_factory in (None, dataclasses.MISSING):
-        return type(value) is type(field.default) and bool(value == field.default)
-    # The factory is not called, because it may have effects or draw a new value each time.
-    if _has_fields(value):
-        return not _without_defaults(value)
-    return isinstance(value, list | dict | set | frozenset | tuple) and not value
-
-
-_ENCODERS: Final[Mapping[object, json.JSONEncoder]] = {
-    fields: json.JSONEncoder(
-        sort_keys=True, default=functools.partial(_plain, fields), separators=(",", ":")
-    )
-    for fields in (_all_fields, _without_defaults)
-}

@@ -17,15 +17,17 @@ from agentnode.replay.run import Run, Send
 from agentnode.replay.threads import BlockingCall, OnLoop
 
 
-def command_of(name: str, arguments: Sequence[Any], key: str | None, origin: Origin) -> Call:
+def command_of(
+    name: str, arguments: Sequence[Any], key: str | None, origin: Origin, target: str = ""
+) -> Call:
     """Return the call of a command. Without a `key`, its name and its plain arguments identify
-    it."""
+    it. `target` is its `arguments.target_mark`."""
 
     def command() -> Any:
         raise NotImplementedError  # it only lends its name to the journal and to traces
 
     command.__name__ = name
-    return step_of(command, arguments, {}, key, origin.inside)
+    return step_of(command, arguments, {}, key, origin.inside)._replace(target=target)
 
 
 async def perform(run: Run, call: Call, origin: Origin, send: Send) -> JournalEntry:

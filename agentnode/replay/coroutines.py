@@ -19,8 +19,10 @@ from agentnode.errors import (
     PermanentError,
     ReplayError,
     TaskCancelledError,
+    TaskSuspended,
 )
 from agentnode.replay import timeouts
+from agentnode.replay.asides import Given, description_of, given_to, recorded_changes
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.changes.comparison import Visit
@@ -63,6 +65,7 @@ class DurableCall:
         self._origin = origin
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
+        self._given: Given | None = None  # likewise, if it gets anything that it can change
         self._request: Request | None = None
         self._turn = Turn()
         self._is_replayed = False
@@ -124,6 +127,8 @@ class DurableCall:
         if run.held_back is not None:
             await run.held_back.wait()
         run.check()
+        call = self._call
+        self._call = run.identify(call) if call.named or call.former else call
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
         self._branch = run.branches.of(task) if run.order.is_open else None
@@ -207,13 +212,23 @@ class DurableCall:
         run, slot = self._run, self._slot
         run.replay_output(slot)
         if slot.failure is not None:
-            await self._await_turn(recorded.position)
+            await self._replay_changes(recorded)
             raise run.replayed_failure(self._call, slot)
         is_of_this_attempt = run.history.last_failed_attempt < recorded.position
         self._is_replayed = is_of_this_attempt and recorded.position <= run.journal.inherited
-        await self._await_turn(recorded.position)
+        if run.history.asides:
+            await self._replay_changes(recorded)
+        else:
+            await self._await_turn(recorded.position)
         self._outcome = recorded.entry.outcome
         return read(recorded.entry)
+
+    async def _replay_changes(self, recorded: Recorded) -> None:
+        """Wait for the turn of an outcome, and change the step's arguments as it did."""
+        changes = recorded_changes(self._run, self._call, self._slot, recorded.entry)
+        await self._await_turn(recorded.position)
+        if changes is not None and (problem := changes()):
+            await self._run.refuse(self._origin, problem)
 
     async def _await_turn(self, position: int) -> None:
         self._turn = Turn()
@@ -261,7 +276,8 @@ class DurableCall:
 
     async def _invoke(self) -> Any:
         with Scope(self._run, self._call, self._slot):
-            value = self._call.invoke()
+            call = self._call
+            value = asyncio.to_thread(call.invoke) if call.in_thread else call.invoke()
             value = await value if inspect.isawaitable(value) else value
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
             raise error
@@ -270,16 +286,19 @@ class DurableCall:
     async def _run_step(self) -> Any:
         inputs = self._run.journal.inputs
         self._input = inputs.capture(self._call)
+        self._given = given_to(self._run, self._call)
         try:
             value = await self._invoke()
         except BaseException as error:
             await self._failed(error)
             raise
-        self._run.check_arguments(self._call, self._origin)
+        changes = self._given.changes(self._slot) if self._given else ()
         outcome, value = self._call.round_trip(value)
-        item = inputs.attach(JournalWrite(JournalState.STEP, self._slot.key, outcome), self._input)
-        run = self._run
-        if run.branches.alone and run.journal.is_idle and not self._was_cancelled:
+        run, slot = self._run, self._slot
+        marks = run.marker.entry_marks(self._call, slot) if slot.hints or slot.is_paid else ""
+        item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
+        item = inputs.attach(item, self._input)
+        if run.branches.alone and run.journal.is_idle and not (self._was_cancelled or changes):
             # Writing from the handler's own task saves a task and three iterations of the loop.
             try:
                 known = await run.journal.write_exclusively(item)
@@ -295,7 +314,7 @@ class DurableCall:
             run.order.add(self._turn, written.recorded.position)
             await self._turn.wait()
         else:
-            await self._submit_outcome([item], self._succeeded).wait()
+            await self._submit_outcome([*changes, item], self._succeeded).wait()
         return value if self._outcome == outcome else self._call.decode(self._outcome)
 
     def _succeeded(self, written: Written) -> None:
@@ -305,6 +324,7 @@ class DurableCall:
 
     async def _run_command(self, send: Send, prepare: Prepare | None) -> JournalEntry:
         run, entries = self._run, list[JournalEntry]()
+        self._describe()
 
         async def request(turn: Turn) -> None:  # it outlives a cancelled call, as a write does
             try:
@@ -339,6 +359,7 @@ class DurableCall:
             announced = await self._announce(repeatable)
             if isinstance(announced, bytes):
                 return await self._ended_earlier(announced)
+            self._given = given_to(self._run, self._call)
             value = await self._act(announced)
         except BaseException as error:
             await self._failed(error)
@@ -346,12 +367,13 @@ class DurableCall:
         finally:
             self._run.running_effects.remove(ended)
             ended.set_result(None)
+        changes = self._given.changes(self._slot) if self._given else ()
         self._outcome, value = effects.outcome_of(self._call, value)
         if announced.intent is not None:
             await shielded(effects.finish_in_ledger(announced.intent, self._outcome))
         else:
             items = effects.ending(announced, self._slot, self._outcome)
-            await self._submit_outcome(items, self._succeeded).wait()
+            await self._submit_outcome([*changes, *items], self._succeeded).wait()
         return value
 
     async def _ended_earlier(self, outcome: bytes) -> Any:
@@ -374,7 +396,11 @@ class DurableCall:
     async def _announce(self, repeatable: bool) -> bytes | Announced:
         """Announce an effect. If the call is cancelled meanwhile, the announcement is withdrawn."""
         effects, start = self._run.effects, self._run.journal.start
-        begun = start(effects.begin(self._call, effects.capture(self._call), repeatable=repeatable))
+        given, marks = (
+            effects.capture(self._call),
+            self._run.marker.entry_marks(self._call, self._slot),
+        )
+        begun = start(effects.begin(self._call, given, repeatable=repeatable, marks=marks))
         try:
             return await shielded(begun)
         except asyncio.CancelledError:
@@ -396,14 +422,15 @@ class DurableCall:
     async def _failed(self, error: BaseException) -> None:
         """Record an exception of the call, and wait until the handler may see it."""
         if isinstance(error, asyncio.CancelledError):
-            is_failure = not self._was_cancelled
+            is_failure = not (self._was_cancelled or isinstance(error, TaskSuspended))
         else:
             is_failure = isinstance(error, Exception) and not isinstance(error, TaskCancelledError)
         if not is_failure or not self._run.is_recording:
             return
         item = self._run.journal.inputs.attach(self._run.exception(self._slot, error), self._input)
         try:
-            await self._submit_outcome([item], self._run.learn).wait()
+            changes = self._given.changes(self._slot) if self._given else ()
+            await self._submit_outcome([*changes, item], self._run.learn).wait()
         except Exception as refusal:
             if not is_without_journal(refusal):
                 raise
@@ -413,6 +440,8 @@ class DurableCall:
 
     async def _wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
         run, turn, ended = self._run, Turn(), list[JournalEntry]()
+        if run.marker.checkpoint:  # otherwise the absence of hints says enough
+            self._describe()
         deadline_ms: float | None = self._slot.deadline_ms
         if deadline_ms is None and (duration_ms := duration_of(signals, options)) is not None:
             deadline_ms = run.waits.now_ms() + duration_ms
@@ -434,6 +463,11 @@ class DurableCall:
         await turn.wait()
         self._outcome = ended[0].outcome
         return ended[0]
+
+    def _describe(self) -> None:
+        """Record the hints of a wait or message with a key, ahead of the cluster's entry for it."""
+        if (item := description_of(self._run.history, self._slot)) is not None:
+            self._run.journal.submit([item], lambda _: None)
 
     def _has_timeout(self) -> bool:
         return bool(self._timeouts())

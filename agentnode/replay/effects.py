@@ -62,7 +62,7 @@ class Effects:
         return self._journal.inputs.capture(call, standalone=is_repeat)
 
     async def begin(
-        self, call: Call, given: Captured | None = None, *, repeatable: bool
+        self, call: Call, given: Captured | None = None, *, repeatable: bool, marks: str = ""
     ) -> bytes | Announced:
         """Announce an effect, or return its outcome if it has happened.
 
@@ -73,7 +73,9 @@ class Effects:
         begun.add(key)
         try:
             data = b"" if given is None else given.stored
-            item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable, input=data)
+            item = JournalWrite(
+                JournalState.EFFECT_BEGUN, key, b"", repeatable, None, data, 0, marks
+            )
             (_, entry), known = await self._write(item)
         except CoordError as error:
             if error.metadata.get("field") == "hedged":

@@ -12,7 +12,7 @@ import dis
 import functools
 import hashlib
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -44,7 +44,7 @@ _ENTRY_POINTS: Final = (
     "threading.",
 )
 _PLAIN: Final = (str, bytes, int, bool, float, type(None))
-_SCALARS: Final = (bool, int, float, Enum, UUID, Decimal, date, time, timedelta, PurePath)
+SCALARS: Final = (bool, int, float, Enum, UUID, Decimal, date, time, timedelta, PurePath)
 
 
 class Hints(NamedTuple):
@@ -84,6 +84,25 @@ class Code:
     @functools.cached_property
     def behavior(self) -> str:
         return _behavior(self._code)
+
+    @functools.cached_property
+    def shape(self) -> str:
+        """Like `behavior`, but it also ignores the names of captured variables."""
+        return _shape(self._code)
+
+    def place_of(self, function: FunctionType) -> str:
+        """Return the mark of a lambda that this function defines, or "". The first half stands for
+        the other lambdas around it, and the second for its own shape if none of them has that."""
+        if not any(one is function.__code__ for one in self._lambdas):
+            return ""
+        own = function.__code__
+        others = [_shape(one) if one is not own else "" for one in self._lambdas]
+        return digest(str(others), _CODE_CHARS) + ("" if _shape(own) in others else _shape(own))
+
+    @functools.cached_property
+    def _lambdas(self) -> list[CodeType]:
+        codes = [one for one in self._code.co_consts if type(one) is CodeType]
+        return [one for one in codes if one.co_name == "<lambda>"]
 
     @functools.cached_property
     def layout(self) -> str:
@@ -126,7 +145,7 @@ class Code:
 _codes: dict[int, Code] = {}
 
 
-def code_of(code: CodeType, names: dict[str, Any]) -> Code:
+def code_of(code: CodeType, names: Mapping[str, Any]) -> Code:
     """Return the digests of a code object whose globals are `names`."""
     try:
         return _codes[id(code)]
@@ -140,6 +159,19 @@ def code_of(code: CodeType, names: dict[str, Any]) -> Code:
 def _behavior(code: CodeType) -> str:
     constants = [_constant(one) for one in code.co_consts]
     return digest(f"{code.co_code!r}{code.co_names}{code.co_freevars}{constants}", _CODE_CHARS)
+
+
+@functools.lru_cache(_MAX_CACHED)
+def _shape(code: CodeType) -> str:
+    constants = [_shape(one) if type(one) is CodeType else _constant(one) for one in code.co_consts]
+    return digest(f"{code.co_code!r}{code.co_names}{constants}", _CODE_CHARS)
+
+
+def is_same_lambda(place: str, other: str) -> bool:
+    """Return whether only one reading connects two marks of `Code.place_of`: the lambdas have the
+    same shape, or all lambdas around them do."""
+    has_same_shape = place[_CODE_CHARS:] == other[_CODE_CHARS:] != ""
+    return has_same_shape or place[:_CODE_CHARS] == other[:_CODE_CHARS]
 
 
 def _constant(value: object) -> str:
@@ -189,6 +221,12 @@ def differ_in_unchanged_code(site: str, other: str) -> bool:
         if site[at : at + _FRAME_CHARS] != other[at : at + _FRAME_CHARS]:
             return site[at : at + _CODE_CHARS] == other[at : at + _CODE_CHARS]
     return False
+
+
+def takes_another_path(recorded: str, site: str) -> bool:
+    """Return whether the innermost function of a site is unchanged, and once made the recorded call
+    from another line. A call from that site was not added by an edit."""
+    return differ_in_unchanged_code(recorded, site) and recorded.startswith(site[:-_FRAME_CHARS])
 
 
 class Describer:
@@ -257,7 +295,7 @@ def _captured(function: FunctionType, code: Code) -> list[object]:
 def _describe(value: Any, depth: int) -> str:
     if isinstance(value, str | bytes):
         return f"{len(value)}{value[:_MAX_TEXT]!r}{value[_MAX_TEXT:][-_MAX_TEXT:]!r}"
-    if value is None or isinstance(value, _SCALARS):
+    if value is None or isinstance(value, SCALARS):
         return hex(value) if type(value) is int else str(value)
     if isinstance(value, type | FunctionType | ModuleType):
         return value.__name__

@@ -6,9 +6,10 @@ import json
 import math
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from enum import StrEnum
 from typing import Final
 
-from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
@@ -25,6 +26,10 @@ PATH_KEY: Final = f"path{HINT_MARK}path;"
 KEY_READ: Final = f"idempotency key read{HINT_MARK}keyed;"
 CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribute
 PATCH_HINT: Final = "patched;"
+# An *aside* says more about one call. It has the hint of a recorded fetch, so that it does not
+# count toward the limits of the journal, which programs of earlier releases may have exhausted.
+_ASIDE: Final = "about "
+_ASIDE_HINT: Final = "fetch;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
@@ -37,6 +42,26 @@ _OUTCOMES: Final = {
 }
 _MAX_RAISED_CHARS: Final = 200
 _UNFINISHED: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_NOT_DONE)
+
+
+class Aside(StrEnum):
+    """What an aside says."""
+
+    CALL = "call"  # the hints of a wait or message with a key, whose entry the cluster writes
+    KEY_READ = "key read"  # the address of a step that has read its idempotency key
+    CHANGES = "changes"  # see `agentnode.replay.mutations`
+
+    def key(self, slot: Slot, token: int = 0) -> str:
+        """Return the key of its entry. The changes of a step belong to one fencing `token`."""
+        return f"{_ASIDE}{slot.scope}: {self} {token}{HINT_MARK}{_ASIDE_HINT}"
+
+    def describes(self, entry: JournalEntry) -> bool:
+        """Return whether an entry is an aside of this kind, without a token."""
+        return entry.hint == _ASIDE_HINT and entry.key.endswith(f": {self} 0")
+
+    def item(self, slot: Slot, content: bytes, token: int = 0) -> JournalWrite:
+        """Return the item that writes it."""
+        return JournalWrite(JournalState.STEP, self.key(slot, token), content)
 
 
 def failure_id(key: str) -> str:
@@ -87,6 +112,7 @@ class History:
         self.collected: dict[str, list[JournalEntry]] = {}  # see `agentnode.replay.batches`
         self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
         self.observed_sizes: list[int] = []  # see `agentnode.replay.inputs.observed`
+        self.asides: dict[str, JournalEntry] = {}  # by their keys
         self.patches: dict[str, bool] = {}
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
@@ -102,6 +128,9 @@ class History:
         for entry in entries:
             if entry.hint.startswith(OBSERVED_HINT):
                 self.observed_sizes.append(entry.outcome_bytes)
+                continue
+            if entry.hint == _ASIDE_HINT and entry.key.startswith(_ASIDE):
+                self.asides[entry.stored_key] = entry
                 continue
             if entry.stored_key.endswith(_INHERITED):
                 self.inherited[entry.key.split(" ")[1]] = entry.outcome

@@ -1,30 +1,41 @@
-"""Marks: what an entry's key records for the detection of changed code and skipped rounds.
+"""Marks: what the journal records about a call, so that a replay can be checked against it.
 
-Unlike hints, marks never select an entry, and most entries have none. They follow the last hint,
-where a worker of 0.3.0 preserves them without knowing them."""
+Unlike hints, marks never select an entry, and most entries have none. A call without a key has them
+in its entry's key, after the last hint, where older workers preserve them without knowing them.
+The entry's own `marks` field has what the key cannot hold: the hints and marks of a call with a
+key, and what is known only when a step ends."""
 
 from __future__ import annotations
 
 import functools
-import inspect
-import linecache
 import zlib
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from agentnode.replay.hints import digest
+from agentnode.replay.hints import Hints, digest
 
 SEPARATOR: Final = "."
 
+# ---- flags
+PAID: Final = "p"  # the step recorded a model call or a charge
+UNNAMED: Final = "u"  # the handler's code did not name the function, so its absence proves nothing
+AFTER_SAVE: Final = "s"  # the call follows the line that saved its checkpoint
+IN_LOOP: Final = "l"  # set together with AFTER_SAVE
+
 
 class Marks(NamedTuple):
-    """The marks of a call without a key. A wait has only `checkpoint`."""
+    """The marks of one call."""
 
     order: str = ""  # its number among concurrent calls, which may finish in any order
     scope: str = ""  # stands for the enclosing step
     checkpoint: str = ""  # stands for the checkpoint at its start
-    source: str = ""  # stands for the source code; only the first call after a deploy has it
+    # Of the steps without a key, only the first after a deploy has the next two.
+    source: str = ""  # stands for the handler's file
+    code: str = ""  # see `Program.mark`
+    flags: str = ""
+    values: str = ""  # stands for a closure's captured values, or see `Call.target`
+    place: str = ""  # of a lambda: see `Code.place_of`
+    arguments: str = ""  # of a paid step: see `argument_marks`
+    function: str = ""  # the function's name, for a call with a key
 
     def __str__(self) -> str:
         return SEPARATOR.join(("", *self)).rstrip(SEPARATOR)
@@ -33,7 +44,18 @@ class Marks(NamedTuple):
 @functools.lru_cache(64)
 def marks_in(text: str) -> Marks:
     """Return the marks that `str` has written."""
-    return Marks(*text.split(SEPARATOR)[1:5])
+    return Marks(*text.split(SEPARATOR, len(Marks._fields))[1:])
+
+
+def hints_text(hints: Hints) -> str:
+    """Return hints with their marks as they are stored."""
+    return ";".join(hints[:-1]) + hints.marks
+
+
+def hints_in(text: str) -> Hints:
+    """Return the hints that `hints_text` has written."""
+    hints, separator, marks = text.partition(SEPARATOR)
+    return Hints(*hints.split(";")[:5])._replace(marks=separator + marks)
 
 
 def scope_mark(inside: str) -> str:
@@ -44,15 +66,3 @@ def scope_mark(inside: str) -> str:
 def checkpoint_mark(checkpoint: bytes) -> str:
     """Return the mark for the calls that follow a checkpoint."""
     return f"{zlib.crc32(checkpoint):x}" if checkpoint else ""
-
-
-def source_mark(function: Callable[..., Any], version: str) -> str:
-    """Return the mark for the file that defines a handler. Call this when the handler is declared,
-    because a deploy may replace the file later. Bytecode would miss a module's constants."""
-    try:
-        path = inspect.getfile(inspect.unwrap(function))
-        is_cell = function.__module__ == "__main__" and not Path(path).exists()
-        text = "".join(linecache.getlines(path)) if is_cell else Path(path).read_text("latin-1")
-    except (OSError, TypeError, ValueError):
-        text = ""
-    return digest(f"{version}\n{text}")

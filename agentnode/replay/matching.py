@@ -15,6 +15,7 @@ from agentnode.errors import ReplayError
 from agentnode.replay.calls import Call, Kind, legacy_identities
 from agentnode.replay.hints import Code, Hints, differ_in_unchanged_code, stable_part
 from agentnode.replay.history import History
+from agentnode.replay.marks import marks_in
 from agentnode.replay.slots import Address, Slot, address_in, shortened
 
 WAITS_LEVEL: Final = 8
@@ -49,14 +50,16 @@ class Request(NamedTuple):
 
 class Matcher:
     """Assigns slots to the calls of one run. `is_of_another_branch` says whether recorded hints
-    describe a branch of this run other than the given one."""
+    describe a branch of this run other than the given one. `may_answer` can veto a slot."""
 
     def __init__(
         self,
         history: History,
         claim: ClaimedTask,
         is_of_another_branch: Callable[[Hints, str], bool],
+        may_answer: Callable[[Slot, Hints], bool],
     ) -> None:
+        self._may_answer = may_answer
         self._history = history
         self._claim = claim
         self._is_of_another_branch = is_of_another_branch
@@ -92,7 +95,10 @@ class Matcher:
                 counts[group] += 1
         groups = groups_of(Address(*who, (), hints))
         address = Address(*who, tuple([counts[group] + 1 for group in groups]), hints)
-        for slot in self._index.get((groups[0], address.counts[0]), ()):
+        found, values = self._index.get((groups[0], address.counts[0]), ()), _values(hints)
+        for slot in sorted(found, key=lambda one: _values(one.address.hints) != values):
+            if not (slot.taken or call.named or self._may_answer(slot, hints)):
+                continue
             if not slot.taken:
                 for group, count in zip(groups, slot.address.counts, strict=True):
                     counts[group] = max(counts[group], count)
@@ -118,7 +124,7 @@ class Matcher:
                     continue
                 if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
                     conflict = conflict or self._must_be_replayed(slot)
-                elif self._may_be_own(slot, request):
+                elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
                     return self._adopt(slot, request)
         if conflict:
             raise ReplayError(
@@ -206,6 +212,10 @@ class Matcher:
             key = _plain_key(identity, self._legacy_counts[identity])
             if (Kind.STEP, key) in self._history.outcomes and self._history.outcome(slot) is None:
                 slot.key = key
+
+
+def _values(hints: Hints) -> str:
+    return marks_in(hints.marks).values
 
 
 def _current_slots(history: History) -> Iterator[Slot]:

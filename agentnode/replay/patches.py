@@ -53,5 +53,7 @@ def _is_behind(run: Run) -> bool:
     if not all(map(history.is_abandoned, ahead)):
         return True
     # Branches that await other things than durable calls do not replay in order.
-    has_gaps = run.guard is not None and any(run.guard.past.open_facts(""))
+    has_gaps = run.guard is not None and any(
+        not one.has_key for one in run.guard.past.open_facts("")
+    )
     return has_gaps and not run.branches.is_sequential

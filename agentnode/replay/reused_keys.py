@@ -1,62 +1,84 @@
-"""Detects a key that one run passes to different calls, of which only the first takes effect."""
+"""Keys that one execution of a handler passes to different calls.
+
+Across executions, a key returns its recorded outcome whatever the arguments are. Within one, the
+calls can be compared, so a key that has succeeded never answers for another call."""
 
 from __future__ import annotations
 
-from datetime import date
-from decimal import Decimal
-from enum import Enum
-from functools import partial
-from typing import Any, Final
-from uuid import UUID
+from collections.abc import Callable, Container
+from types import FunctionType, MethodType
 
-from agentnode.replay.calls import Call, name_of
-from agentnode.replay.history import History
-from coord.client.serializer.plain import is_record
-
-_MAX_PARTS: Final = 64
-_EDGE_CHARS: Final = 256
-_SCALARS: Final = (int, float, Decimal, UUID, date, Enum)
+from agentnode.errors import ReplayError
+from agentnode.replay.arguments import captured_values, given_values, inner_function, plain_text
+from agentnode.replay.calls import Call, Kind, name_of
+from agentnode.replay.hints import code_of, digest
+from agentnode.replay.slots import shortened
 
 
 class ReusedKeys:
-    """The function and arguments with which each key got its outcome in this run."""
+    """The calls for which each key has answered. `shared`: see `captured_values`."""
 
-    def __init__(self, history: History) -> None:
-        self._history = history
-        self._identities: dict[tuple[str, str], int] = {}
+    def __init__(self, shared: Container[int], warn: Callable[[str, str], None]) -> None:
+        self._shared, self._warn = shared, warn
+        # A call may change its own arguments, so both the earlier and the later ones count.
+        self._answered: dict[tuple[Kind, str], tuple[str, str]] = {}
+        self._started: dict[tuple[Kind, str], str] = {}
 
-    def check(self, call: Call) -> str:
-        """Note the start of a call with a key, and return a warning about it, or ""."""
-        if call.internal or call.function is None:
-            return ""
-        arguments = _sketch(call.args), _sketch(dict(call.kwargs))
-        identity = hash((name_of(call.function), _sketch(call.function), arguments))
-        key = call.kind, call.identity
-        if key not in self._history.outcomes:  # a retry after a failure may use other arguments
-            self._identities[key] = identity
-        if self._identities.setdefault(key, identity) == identity:
-            return ""
-        return (
-            f"{call} does not run, because a call with another function or other arguments has"
-            " already used this key. It returns that call's outcome: give each call its own key"
+    def distinct(self, call: Call) -> Call:
+        """Return a call, with a key of its own if another step has used its key. Raises ReplayError
+        for any other kind of call, because either guess could act twice or not at all."""
+        own, at = self._digest(call), (call.kind, call.identity)
+        if own not in self._answered.get(at, (own,)):
+            if call.kind is not Kind.STEP or call.target:
+                raise ReplayError(
+                    f"the key of {call} already belongs to a call with another function or other"
+                    " arguments, so this call did not run. Give each call its own key, such as"
+                    f' f"{call.identity[:40]}-{{order.id}}"'
+                )
+            if _takes_key(call):
+                raise ReplayError(_key_parameter(call))
+            call = call._replace(identity=f"{shortened(call.identity)} ({own})")
+        elif call.kind is Kind.STEP and _takes_key(call):
+            self._warn("key", _key_parameter(call))
+        self._started[call.kind, call.identity] = own
+        return call
+
+    def succeeded(self, call: Call) -> None:
+        """Note that the handler has the value of a call."""
+        at = call.kind, call.identity
+        if (before := self._started.pop(at, None)) is not None:
+            self._answered[at] = self._answered.get(at, (before,))[0], self._digest(call)
+
+    def _digest(self, call: Call) -> str:
+        function = inner_function(call.function)
+        plain = function.__func__ if type(function) is MethodType else function
+        is_python = type(plain) is FunctionType
+        body = code_of(plain.__code__, plain.__globals__).shape if is_python else ""
+        values = [getattr(function, "__self__", None) if is_python else None]
+        values += *given_values(call).values(), *captured_values(function, self._shared).values()
+        texts = [call.target, *map(plain_text, values)]
+        is_anonymous = name_of(function) == "<lambda>"
+        return digest(
+            f"{body if is_anonymous else name_of(function)}{sorted(call.kwargs)}{texts}", 12
         )
 
 
-def _sketch(value: Any, parts: int = _MAX_PARTS) -> int:
-    """Hash a bounded sample of plain data, because every call with a key pays for this."""
-    if isinstance(value, str | bytes):
-        return hash((len(value), value[:_EDGE_CHARS], value[-_EDGE_CHARS:]))
-    if isinstance(value, _SCALARS):
-        return hash(value) if type(value) is int else hash(str(value))
-    if isinstance(value, partial):
-        value = value.args, value.keywords
-    elif not isinstance(value, dict | list | tuple):
-        if not is_record(value):
-            return 0
-        names = getattr(value, "__dataclass_fields__", None) or vars(value)
-        value = [getattr(value, name, None) for name in names]
-    if not 0 < len(value) < parts:
-        return len(value)
-    each = (parts - 1) // len(value)
-    items = value.items() if isinstance(value, dict) else enumerate(value)
-    return hash(frozenset([(at, _sketch(one, each)) for at, one in items]))
+def _takes_key(call: Call) -> bool:
+    """Return whether the function has a parameter `key` that the call leaves unbound."""
+    function = call.function
+    is_method = type(function) is MethodType
+    code = getattr(
+        function.__func__ if type(function) is MethodType else function, "__code__", None
+    )
+    if code is None or "key" not in code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]:
+        return False
+    at = code.co_varnames.index("key")
+    return at >= min(code.co_argcount, len(call.args) + is_method)
+
+
+def _key_parameter(call: Call) -> str:
+    name = name_of(call.function)
+    return (
+        f"key={call.identity!r} names the step, so the parameter `key` of {name} does not get it."
+        f" To pass it on, write ctx.step(functools.partial({name}, key=...), ...)"
+    )

@@ -34,10 +34,12 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from agentnode.replay import failures, timeouts
+from agentnode.replay.arguments import has_own_key
 from agentnode.replay.branches import Branches, Origin
-from agentnode.replay.calls import Call, Kind, has_changed_arguments, name_of
+from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.changes.guard import Guard
+from agentnode.replay.changes.parking import Change
 from agentnode.replay.changes.past import CHILD
 from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
 from agentnode.replay.effects import Effects
@@ -45,14 +47,15 @@ from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
-from agentnode.replay.marks import Marks, checkpoint_mark, marks_in, scope_mark
+from agentnode.replay.marking import Marker
+from agentnode.replay.marks import checkpoint_mark, marks_in
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_in_chat, is_output
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.reused_keys import ReusedKeys
 from agentnode.replay.scope import current_step
-from agentnode.replay.slots import Note, Slot
+from agentnode.replay.slots import Note, Slot, shortened
 from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
 from coord.client.journal_types import JournalCall, is_discarded, split_key
@@ -71,6 +74,12 @@ class _Unwinding(asyncio.CancelledError, TaskSuspended):
 
 def _is_child(call: Call) -> bool:
     return call.internal and not call.named and call.identity.startswith(CHILD)
+
+
+def _has_calls(history: History, held: HeldTask) -> bool:
+    left = held.claim.handover
+    has_effects = history.unfinished_effects or history.asides
+    return bool(history.slots or history.outcomes or has_effects or (left and left.wait_key))
 
 
 class _Raised(NamedTuple):
@@ -92,8 +101,7 @@ class Run:
         self.keys = IdempotencyKeys(held.claim, self.history)
         self.reads = Reads(held, services, self.journal) if held.claim.feeds_cache else None
         self.output: DurableOutput | None = None
-        self._describer = Describer()
-        self.branches = Branches(self._describer)
+        self.branches = Branches(describer := Describer())
         self.order = Order(self.branches)
         self.in_threads = False
         self.held_back: asyncio.Event | None = None  # while a suspension is being requested
@@ -115,9 +123,11 @@ class Run:
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
         # ---- for the detection of changed code
-        self.source = self._new_source = source if held.claim.feature_level >= WAITS_LEVEL else ""
+        source = source if held.claim.feature_level >= WAITS_LEVEL else ""
+        self.marker = Marker(source, held.claim.checkpoint, describer, self.branches)
+        self.source = self.marker.source
         self.guard: Guard | None = None
-        self.checkpoint = checkpoint_mark(held.claim.checkpoint)
+        self.has_acted = False  # it has made or replayed a commitment other than a wait
         self.has_resumed = False  # the handler has read a checkpoint of an earlier run
         self.has_uncommitted_steps = False
         self.running_effects: set[asyncio.Future[None]] = set()
@@ -141,12 +151,14 @@ class Run:
         return waits
 
     @cached_property
-    def _reused_keys(self) -> ReusedKeys:
-        return ReusedKeys(self.history)
+    def reused_keys(self) -> ReusedKeys:
+        return ReusedKeys(self.marker.shared, self.warn_once)
 
     @cached_property
     def _matcher(self) -> Matcher:
-        return Matcher(self.history, self.held.claim, self.branches.is_another)
+        is_another, guard = self.branches.is_another, self.guard
+        may_answer = (lambda *_: True) if guard is None else guard.readings.may_answer
+        return Matcher(self.history, self.held.claim, is_another, may_answer)
 
     # ---- beginning and end
 
@@ -161,11 +173,10 @@ class Run:
             entries = [entry for entry in entries if not is_output(entry)]
         self.history.load(entries)
         await self._drop_failures_of_ended_attempt()
-        if self.source and self.history.slots:
+        if self.source and _has_calls(self.history, self.held):
             self.guard = Guard(self, entries)
             await self.guard.start()
-            if self.guard.past.source == self.source:
-                self._new_source = ""
+            self.marker.is_deploy_marked = self.guard.past.deployed == self.marker.deploy
 
     async def _drop_failures_of_ended_attempt(self) -> None:
         newest = next(reversed(self.history.failures.values()), None)
@@ -245,7 +256,7 @@ class Run:
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
             is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
-            if self.history.failures and is_retried:
+            if (self.history.failures or (self.has_acted and self.source)) and is_retried:
                 await self._drop_failures()
             return outcome
         finally:
@@ -306,6 +317,13 @@ class Run:
                     self.guard.past.skip_to_checkpoint()
         return data
 
+    def save_checkpoint(self, data: bytes) -> None:
+        """Note a new checkpoint. Raises the run's suspension if it builds on a wrong outcome."""
+        with self._lock:
+            if self.guard is not None and not self.guard.check_checkpoint(checkpoint_mark(data)):
+                raise self.suspension()
+        self.marker.saved(data)
+
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
         """Return a call of an async handler, and note it if a thread has made it."""
         if threading.get_ident() != self._thread:
@@ -322,19 +340,24 @@ class Run:
             raise self.mistakes[0]
         self.held.check_cancelled()
 
+    def identify(self, call: Call) -> Call:
+        """Return a call under its final identity. Only for one with a key or a `former` one."""
+        if not call.named:
+            is_recorded = shortened(call.former) in self.history.identities
+            return call._replace(identity=call.former) if is_recorded else call
+        if not has_own_key(call):
+            return call
+        try:
+            return self.reused_keys.distinct(call)
+        except ReplayError as error:
+            self.break_with(error)
+
     def begin(self, call: Call, origin: Origin) -> Slot | Request:
         """Count a call, which is open until `end`. Raises StepRunningError if it could not be told
         from one that is open."""
         if self.before_call is not None:
             self.before_call()
-        hints = _NO_HINTS
-        if not call.named:
-            described = ("", "")
-            if call.function is not None:
-                described = self._describer.function(call.function, call.args)
-            marks = self._marks(call, origin)
-            cleanup = "x" if origin.cleanup else ""
-            hints = Hints(origin.site, origin.branch, *described, cleanup, marks)
+        hints = _NO_HINTS if call.named else self.marker.hints(call, origin)
         is_exclusive = call.kind is not Kind.WAIT and (call.named or self.in_threads)
         with self._lock:
             if is_exclusive and (call.kind, call.identity) in self._exclusive:
@@ -346,44 +369,43 @@ class Run:
             if is_exclusive:
                 self._exclusive.add((call.kind, call.identity))
             self._open += 1
+        if call.named and isinstance(found, Slot) and self.marker.is_checked(call, origin):
+            found.hints = self.marker.hints(call, origin)
         if call.kind is not Kind.WAIT:
             note_step(runs=False)
-            may_run = call.named and isinstance(found, Slot) and found.failure is None
-            if may_run and (warning := self._reused_keys.check(call)):
-                self.warn_once("key", warning)
             if call.kind is Kind.EFFECT and self.reads is not None:
                 self.warn_once("cached effect", f"{call} {SKIPPED_EFFECT}")
         self.order.activity()
         return found
 
-    def _marks(self, call: Call, origin: Origin) -> str:
-        if not self.source or call.kind is not Kind.STEP:
-            return self.checkpoint and str(Marks(checkpoint=self.checkpoint))
-        order = "" if self.in_threads or self.branches.alone else str(origin.order)
-        if not (order or origin.inside or self.checkpoint or self._new_source):
-            return ""
-        scope = scope_mark(origin.inside)
-        return str(Marks(order, scope, self.checkpoint, self._new_source))
-
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit | None:
         """Note that a call has got its slot. Return what the guard needs, if there is one."""
+        visit = None
+        if self.guard is not None or (origin.cleanup and self.source):
+            with self._lock:
+                self.guard = self.guard or Guard(self, ())
+                visit = self.guard.enter(call, slot, origin, commits or _is_child(call))
         if self.has_resumed and not call.named:
             is_recorded = slot.failure or slot.deadline_ms or self.history.outcome(slot)
-            if is_recorded and is_of_another_round(slot.key, self.checkpoint):
+            is_stale = is_recorded and is_of_another_round(slot.key, self.marker.checkpoint)
+            with self._lock:
+                is_judged = visit and self.guard and self.guard.check_round(visit, bool(is_stale))
+            if is_stale and not is_judged:
                 self.warn_once(f"round {origin.site}", f"{call} {STALE_ROUND}")
-        if self.guard is None and not (origin.cleanup and self.source):
-            return None
-        with self._lock:
-            self.guard = self.guard or Guard(self, ())
-            return self.guard.enter(call, slot, origin, commits or _is_child(call))
+        return visit
 
     def leave(self, call: Call, slot: Slot, commits: bool) -> None:
         """Note that the handler observes the outcome of a call."""
-        if self._new_source and marks_in(slot.address.hints.marks).source == self.source:
-            self._new_source = ""
+        marker = self.marker
+        if call.named:
+            if "reused_keys" in self.__dict__:
+                self.reused_keys.succeeded(call)
+        elif not marker.is_deploy_marked:
+            marker.is_deploy_marked = marks_in(slot.address.hints.marks)[3:5] == marker.deploy
         if commits or (call.internal and _is_child(call)):
             self.has_uncommitted_steps = False
-        elif call.kind is Kind.STEP and not call.named:
+            self.has_acted |= call.kind is not Kind.WAIT
+        elif call.kind is Kind.STEP and (slot.hints is not None or not call.named):
             self.has_uncommitted_steps = bool(self.source)
 
     def replayed(self, position: int) -> None:
@@ -428,15 +450,6 @@ class Run:
             partial(insist, self.held, partial(exposed, self.services, what, request))
         )
         return None if recorded is None else Written(recorded, False)
-
-    def check_arguments(self, call: Call, origin: Origin) -> None:
-        """Warn about a step that has changed its arguments, which a replay does not do."""
-        if "arguments" not in self._warned and has_changed_arguments(call, origin.inside):
-            self.warn_once(
-                "arguments",
-                f"the arguments of {call} changed while it ran. A replayed step changes nothing, so"
-                " later steps would get other arguments and run again: return the new value",
-            )
 
     def warn_once(self, subject: str, text: str) -> None:
         """Report a warning, unless this run has already reported one on the subject."""
@@ -536,6 +549,14 @@ class Run:
                 self._stop(self.suspension)
                 asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
         raise self.suspension()
+
+    async def refuse(self, origin: Origin, reason: str) -> NoReturn:
+        """Park a run that cannot continue, or fail it if it may not be parked."""
+        if self.guard is not None:
+            self.check()
+            self.guard.change = self.guard.change or Change(reason, None, [])
+            await self.park(origin)
+        self.break_with(ReplayError(reason))
 
     def _unwind_unless_ended(self) -> None:
         if not self.has_ended:

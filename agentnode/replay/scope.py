@@ -36,6 +36,7 @@ class Scope:
         "_span",
         "_token",
         "call",
+        "has_read_key",
         "outer",
         "owner",
         "running",
@@ -50,8 +51,15 @@ class Scope:
         self.slot = slot
         self.timeline = owner.keys.timeline
         self.outer = _current.get()
+        self.has_read_key = False
         self.running = False
         self.timed_from_s = clock.now_s()  # its start, or the end of its last model call
+
+    def note_payment(self) -> None:
+        """Note that this step, and those around it, have recorded a model call or a charge."""
+        self.slot.is_paid = True
+        if self.outer is not None:
+            self.outer.note_payment()
 
     def __enter__(self) -> Scope:
         self.running = True

@@ -111,6 +111,8 @@ class Slot:
         "deadline_ms",
         "dropped",
         "failure",
+        "hints",
+        "is_paid",
         "key",
         "pending_at",
         "taken",
@@ -126,6 +128,8 @@ class Slot:
         self.deadline_ms: int | None = None  # of a wait, in cluster time
         self.pending_at = 0  # the position of the note that a wait has begun
         self.taken = False  # by a call of this run
+        self.hints: Hints | None = None  # of a call with a key, if its entry is to record them
+        self.is_paid = False  # it has recorded a model call or a charge in this run
 
     @property
     def scope(self) -> str:

@@ -126,13 +126,13 @@ def loaded(name: str) -> Any:
 
 def _bounded(value: object) -> list[Any] | None:
     try:
-        found = _data(value)
+        found = as_data(value)
         return [found] if len(json.dumps(found)) <= _MAX_BYTES else None
     except (TypeError, ValueError, RuntimeError):
         return None
 
 
-def _data(value: Any) -> Any:
+def as_data(value: Any) -> Any:
     """Return data as JSON in which every object is a tag. Raises TypeError for anything else."""
     kind = type(value)
     if value is None or kind in (str, int, bool, float):
@@ -140,9 +140,9 @@ def _data(value: Any) -> Any:
     if kind in _TEXTS:
         return {kind.__name__: _TEXTS[kind][0](value)}
     if kind is dict:
-        return {"dict": [[_data(key), _data(one)] for key, one in value.items()]}
+        return {"dict": [[as_data(key), as_data(one)] for key, one in value.items()]}
     if _COLLECTIONS.get(kind.__name__) is kind:
-        return {kind.__name__: [_data(one) for one in value]}
+        return {kind.__name__: [as_data(one) for one in value]}
     if isinstance(value, Enum) and loaded(name_of(kind)) is kind:
-        return {"enum": [name_of(kind), _data(value.value)]}
+        return {"enum": [name_of(kind), as_data(value.value)]}
     raise TypeError(kind.__name__)

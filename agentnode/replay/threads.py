@@ -6,11 +6,12 @@ cancel a call, and the order between them is not recorded."""
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.replay.asides import Given, description_of, given_to, recorded_changes
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
@@ -35,6 +36,7 @@ class BlockingCall:
         self._on_loop = on_loop
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
+        self._given: Given | None = None  # likewise, if it gets anything that it can change
 
     def step(self) -> Any:
         """Return the outcome of a step."""
@@ -51,6 +53,8 @@ class BlockingCall:
 
     def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
         run, call = self._run, self._call
+        if call.named or call.former:
+            call = self._call = run.identify(call)
         if run.services.hold is not None:
             perform = self._hold
         run.check()
@@ -100,13 +104,22 @@ class BlockingCall:
         if self._slot.failure is not None and not self._slot.cancelled:
             self._run.replay_output(self._slot)
             self._run.replayed(self._slot.failure.position)
+            self._replay_changes(self._slot.failure.entry)
             raise self._run.replayed_failure(self._call, self._slot)
         if (recorded := self._run.history.outcome(self._slot)) is None:
             return None
         self._run.replay_output(self._slot)
         self._run.replayed(recorded.position)
-        entry = recorded.entry
+        self._replay_changes(entry := recorded.entry)
         return entry.outcome, entry if as_entry else self._call.decode(entry.outcome)
+
+    def _replay_changes(self, entry: JournalEntry) -> None:
+        changes = recorded_changes(self._run, self._call, self._slot, entry)
+        if changes is not None and (problem := changes()):
+            self._on_loop(self._run.refuse(self._origin, problem))
+
+    def _changes(self) -> Sequence[JournalWrite]:
+        return self._given.changes(self._slot) if self._given else ()
 
     def _invoke(self) -> Any:
         with Scope(self._run, self._call, self._slot):
@@ -125,15 +138,16 @@ class BlockingCall:
     def _run_step(self) -> tuple[bytes, Any]:
         inputs = self._run.journal.inputs
         self._input = inputs.capture(self._call)
+        self._given = given_to(self._run, self._call)
         try:
             value = self._invoke()
         except Exception as error:
             self._failed(error)
             raise
-        self._run.check_arguments(self._call, self._origin)
+        changes, marks = self._changes(), self._run.marker.entry_marks(self._call, self._slot)
         outcome, value = self._call.round_trip(self._refuse_coroutine(value))
-        item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
-        counts = self._record(inputs.attach(item, self._input))
+        item = JournalWrite(JournalState.STEP, self._slot.key, outcome, marks=marks)
+        counts = self._record(*changes, inputs.attach(item, self._input))
         return counts, value if counts == outcome else self._call.decode(counts)
 
     def _run_command(
@@ -141,6 +155,8 @@ class BlockingCall:
     ) -> tuple[bytes, JournalEntry]:
         written = None
         try:
+            if (item := description_of(self._run.history, self._slot)) is not None:
+                self._on_loop(self._run.journal.write(item))
             with Scope(self._run, self._call, self._slot):
                 while written is None:
                     if prepare is not None:
@@ -158,9 +174,13 @@ class BlockingCall:
         effects = self._run.effects
         try:
             given = effects.capture(self._call)
-            announced = self._on_loop(effects.begin(self._call, given, repeatable=repeatable))
+            marks = self._run.marker.entry_marks(self._call, self._slot)
+            announced = self._on_loop(
+                effects.begin(self._call, given, repeatable=repeatable, marks=marks)
+            )
             if isinstance(announced, bytes):
                 return announced, self._call.decode(announced)
+            self._given = given_to(self._run, self._call)
             value = self._act(announced)
         except Exception as error:
             self._failed(error)
@@ -169,7 +189,7 @@ class BlockingCall:
         if announced.intent is not None:
             self._on_loop(effects.finish_in_ledger(announced.intent, outcome))
         else:
-            self._record(*effects.ending(announced, self._slot, outcome))
+            self._record(*self._changes(), *effects.ending(announced, self._slot, outcome))
         return outcome, value
 
     def _act(self, announced: Announced) -> Any:
@@ -199,11 +219,11 @@ class BlockingCall:
             return
         item = run.journal.inputs.attach(run.exception(self._slot, error), self._input)
         try:
-            self._on_loop(self._note(item))
+            self._on_loop(self._note(*self._changes(), item))
         except Exception as refusal:
             if not is_without_journal(refusal):
                 raise
         run.raising(self._slot, error)
 
-    async def _note(self, item: JournalWrite) -> None:
-        self._run.learn(await self._run.journal.write(item))
+    async def _note(self, *items: JournalWrite) -> None:
+        self._run.learn(await self._run.journal.write(*items))

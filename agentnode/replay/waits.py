@@ -22,7 +22,7 @@ from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
 from agentnode.base.services import ContextServices, confirm, exposed
-from agentnode.replay.calls import Kind
+from agentnode.replay.calls import Kind, is_decision
 from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
 from agentnode.replay.matching import WAITS_LEVEL
@@ -108,6 +108,7 @@ class Handler(Protocol):
     """What the waits need to know about the handler."""
 
     has_uncommitted_steps: bool
+    source: str  # "" if it detects no changes
 
     async def drained(self) -> None:
         """Return when it has reacted to all outcomes so far."""
@@ -382,16 +383,23 @@ class Waits:
         await asyncio.gather(*notes, *self._note_pending())
 
     def _note_pending(self) -> list[Awaitable[None]]:
-        """Record that a wait for a signal is pending, which commits the run to its steps."""
-        if not self._handler.has_uncommitted_steps or self._noted in self._pending:
-            return []
-        # The newest wait tends to last longest. Among equal ones, the first must replay first.
-        newest = next((one.signals for one in reversed(self._pending) if one.signals), None)
-        wait = self._noted = next((one for one in self._pending if one.signals == newest), None)
-        if wait is None or wait.slot.pending_at > self._history.last_failed_attempt:
-            return []
-        content = json.dumps(list(wait.signals)).encode()
-        return [self._note(wait.slot, Note.PENDING, content, self._held.claim.fencing_token)]
+        """Record that waits for signals are pending. That commits the run to its steps, and a
+        replay must reach those that await a decision."""
+        handler, noted = self._handler, []
+        if handler.source:
+            decisions = [one for one in self._pending if is_decision(one.signals)]
+            noted = [one for one in decisions if not one.mailbox][:_FEW_WAITS]
+        if handler.has_uncommitted_steps and not noted and self._noted not in self._pending:
+            # The newest wait tends to last longest. Among equal ones, the first must replay first.
+            newest = next((one.signals for one in reversed(self._pending) if one.signals), None)
+            self._noted = next((one for one in self._pending if one.signals == newest), None)
+            noted = [] if self._noted is None else [self._noted]
+        token, failed_at = self._held.claim.fencing_token, self._history.last_failed_attempt
+        return [
+            self._note(one.slot, Note.PENDING, json.dumps(list(one.signals)).encode(), token)
+            for one in noted
+            if one.slot.pending_at <= failed_at
+        ]
 
     async def _note(self, slot: Slot, note: Note, content: bytes, token: int = 0) -> None:
         item = JournalWrite(JournalState.STEP, slot.address.key(note, token), content)

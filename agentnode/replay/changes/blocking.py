@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from types import FrameType
 from typing import Final
 
 from agentnode.replay.branches import Branch, Branches
+from agentnode.replay.flow import suspended_frames
 
 _DURABLE: Final = "agentnode.replay.coroutines"
 _JOINS: Final = ("asyncio.tasks", "asyncio.taskgroups")
@@ -21,11 +21,11 @@ def busy_branches(branches: Branches) -> Iterator[Branch]:
 
 def is_sleeping(branch: Branch) -> bool:
     """Return whether a branch is in `asyncio.sleep`."""
-    return any(frame.f_code is asyncio.sleep.__code__ for frame in _frames(branch))
+    return any(frame.f_code is asyncio.sleep.__code__ for frame in suspended_frames(branch))
 
 
 def _is_busy(task: asyncio.Task[object], branch: Branch) -> bool:
-    modules = [frame.f_globals.get("__name__") for frame in _frames(branch)]
+    modules = [frame.f_globals.get("__name__") for frame in suspended_frames(branch)]
     if task.done() or _DURABLE in modules:
         return False
     # asyncio has no public way to ask what a task awaits. Without an answer, it counts as busy.
@@ -35,10 +35,3 @@ def _is_busy(task: asyncio.Task[object], branch: Branch) -> bool:
     # `as_completed` waits in a queue.
     innermost = next((one for one in reversed(modules) if one != "asyncio.queues"), None)
     return awaited is None or innermost not in _JOINS or is_sleeping(branch)
-
-
-def _frames(branch: Branch) -> Iterator[FrameType]:
-    work = branch.work
-    while (frame := getattr(work, "cr_frame", None)) is not None:
-        yield frame
-        work = work.cr_await

@@ -5,54 +5,48 @@ from __future__ import annotations
 import math
 import threading
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import field, replace
+from collections.abc import Callable, Container, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.changes.past import UNNAMED_WAIT, Fact, Past, function_of
+from agentnode.replay.changes.past import UNNAMED_WAIT, Fact, Past, function_of, role_of
+from agentnode.replay.changes.verifier import Proposal, Role
 from agentnode.replay.hints import differ_in_unchanged_code, outermost_code, stable_part
 from agentnode.replay.history import History
-from agentnode.replay.marks import scope_mark
+from agentnode.replay.marks import marks_in, scope_mark
 from agentnode.replay.slots import Slot
-from coord.common.records import dataclass
 
 
-@dataclass(slots=True, eq=False)
-class Visit:
+@dataclass(slots=True, eq=False, kw_only=True)
+class Visit(Proposal[Fact]):
     """A call of this run, while it is compared with the past."""
 
     call: Call
     slot: Slot
     origin: Origin
+    function: str  # the name under which it is compared, or "" if it is not
     commits: bool
     recorded_at: float  # infinite if the journal has no outcome for it
     is_new: bool  # it is not on the recorded path
     passed: float  # how far its branch had come when it began
     checkpoint: str  # the mark of the checkpoint at its start
+    thread: int  # that makes the call
     rivals: list[Fact] = field(default_factory=list)  # its outcome must be that of one of these
-    # It ran although these were not taken, newest first. The calls of a loop share one list.
-    skipped: list[Fact] = field(default_factory=list)
-
-    def has_skipped(self, before: float = math.inf) -> bool:
-        """Return whether an outcome that it has skipped before a position is still not taken."""
-        facts = self.skipped
-        while facts and not facts[-1].is_open:
-            facts.pop()
-        return bool(facts) and facts[-1].position < before
 
     @property
     def scope(self) -> str:
         return scope_mark(self.origin.inside)
 
     @property
-    def function(self) -> str:
-        """The name under which it is compared, or "" if it is not."""
-        is_compared = self.call.kind is Kind.STEP and not self.call.named
-        return function_of(self.slot.address) if is_compared else ""
+    def place(self) -> str:
+        """Stands for the line that makes the call, and for its function."""
+        return f"{self.origin.site} {self.function or self.call.identity}"
 
     def has_arguments_of(self, fact: Fact) -> bool:
+        if fact.has_key or self.call.named:
+            return False
         hashed = fact.slot.address.identity.removeprefix(fact.function)
         return self.slot.address.identity.removeprefix(self.function) == hashed
 
@@ -65,11 +59,13 @@ class Visit:
 class Comparison:
     """How far one run has followed the past."""
 
-    def __init__(self, past: Past, history: History, branches: Branches, source: str) -> None:
+    def __init__(
+        self, past: Past, history: History, branches: Branches, behaviors: Container[str]
+    ) -> None:
         self._past = past
         self._history = history
         self._branches = branches
-        self._source = source
+        self._behaviors = behaviors  # see `Program.fixed`
         self._passed = branches.passed
         # The recorded branches that this run may not have started.
         self._absent = {address.hints.branch for address in history.slots}
@@ -103,7 +99,23 @@ class Comparison:
         passed = self._progress(origin.branch)
         if origin.branch == THREAD and threading.current_thread() not in self._older_threads:
             passed = max(passed, self._passed.get("", 0))
-        return Visit(call, slot, origin, commits, position, is_new, passed, checkpoint)
+        if call.named:
+            function = "" if slot.hints is None else marks_in(slot.hints.marks).function
+        else:
+            function = "" if call.kind is Kind.WAIT else function_of(slot.address)
+        return Visit(
+            role=role_of(call.kind, function, is_command=commits),
+            call=call,
+            slot=slot,
+            origin=origin,
+            function=function,
+            commits=commits or slot.scope in past.commitments,
+            recorded_at=position,
+            is_new=is_new,
+            passed=passed,
+            checkpoint=checkpoint,
+            thread=threading.get_ident(),
+        )
 
     def _is_pending(self, slot: Slot) -> bool:
         """Of several concurrent waits, the journal notes only one."""
@@ -157,12 +169,13 @@ class Comparison:
             if self._is_expected(fact, visit):
                 yield fact
 
-    def rivals(self, visit: Visit, until: float, function: str) -> list[Fact]:
-        """Return the missed outcomes of a function that `counterparts` has to choose from."""
+    def rivals(self, visit: Visit, until: float, counts: Callable[[Fact], bool]) -> list[Fact]:
+        """Return the missed outcomes of its function that `counterparts` has to choose from."""
         found = []
-        for fact in self.missed(visit, until, function) if function else ():
+        missed = self.missed(visit, until, visit.function) if visit.function else ()
+        for fact in filter(counts, missed):
             found.append(fact)
-            is_root = not (visit.origin.branch or fact.slot.address.hints.branch)
+            is_root = not (visit.origin.branch or fact.hints.branch)
             if is_root and self._branches.is_sequential and not found[0].marks.order:
                 break
         return found
@@ -174,41 +187,47 @@ class Comparison:
             fact
             for fact in self._past.skipped
             if fact.position <= until
-            and not (fact.slot.taken or fact.is_optional or self.is_foreign(fact, visit))
+            and not (fact.is_reached or fact.is_optional or self.is_foreign(fact, visit))
             and fact.marks.scope == visit.scope
             and (fact.function == visit.function or visit.has_arguments_of(fact))
         ]
 
     def is_redeployed(self, fact: Fact, visit: Visit) -> bool:
-        """Return whether the handler's file or a function that leads to the call was edited."""
-        recorded, site = fact.slot.address.hints.site, visit.origin.site
+        """Return whether the handler's code or a function that leads to the call was edited."""
+        recorded, site = fact.hints.site, visit.origin.site
+        if fact.is_edited or (fact.code and self._covers(visit)):
+            return fact.is_edited
         is_edited = recorded != site and not differ_in_unchanged_code(recorded, site)
-        return fact.source not in ("", self._source) or (is_edited and self.is_own(fact, visit))
+        return is_edited and bool(recorded) and self.is_own(fact, visit)
+
+    def _covers(self, visit: Visit) -> bool:
+        """Return whether `Program.mark` would show an edit of the functions that make a call."""
+        return all(one.behavior in self._behaviors for one in visit.origin.callers)
 
     def _is_expected(self, fact: Fact, visit: Visit) -> bool:
         if fact.position <= visit.passed or self.is_foreign(fact, visit):
             return False
-        branch = fact.slot.address.hints.branch
+        branch = fact.hints.branch
         if fact.position <= self._passed.get(branch, 0) and not self.is_own(fact, visit):
             return False
         is_behind_root = branch == THREAD and fact.position <= self._passed.get("", 0)
         if is_behind_root and fact.function != visit.function:
             return False  # an older thread may lag behind, but its pool may also have new work
-        if fact.is_optional and not self._binds_retry(fact, visit):
+        if fact.is_optional and (self._past.ends_round(fact) or not self._binds_retry(fact, visit)):
             return False
         is_current = fact.marks.checkpoint == self._past.checkpoint
-        if self._past.has_skipped and is_current and self._ends_earlier_round(fact, visit):
+        may_end_round = self._past.has_skipped and is_current and not (fact.has_key and fact.code)
+        if may_end_round and self._ends_earlier_round(fact, visit):
             return False
         return bool(fact.source) or not self._may_be_nested(fact, visit)
 
     def _binds_retry(self, fact: Fact, visit: Visit) -> bool:
         """Unchanged code may take another path after a failure. An edit must not change what was
         approved in the meantime, even if it is only that of a constant or a helper."""
-        if self.is_edited(fact, visit):
+        if self.is_edited(fact, visit) or (fact.is_edited and fact.role is Role.EFFECT):
             return True
-        is_approved = fact.position <= self._past.last_wait and not fact.slot.address.hints.cleanup
-        is_deployed = fact.source not in ("", self._source)
-        return is_approved and is_deployed and fact.function == visit.function
+        is_approved = fact.position <= self._past.last_wait and not fact.hints.cleanup
+        return is_approved and fact.is_edited and fact.function == visit.function
 
     def _ends_earlier_round(self, fact: Fact, visit: Visit) -> bool:
         """A loop that resumes at its checkpoint skips the rest of the round that saved it."""
@@ -217,41 +236,42 @@ class Comparison:
         site, sites = visit.origin.site, self._sites_before_checkpoint.get(visit.function, ())
         if fact.function != visit.function:
             return site in sites or (bool(sites) and fact.position > self._past.last_wait)
-        return site in sites and differ_in_unchanged_code(fact.slot.address.hints.site, site)
+        return site in sites and differ_in_unchanged_code(fact.hints.site, site)
 
     @cached_property
     def _sites_before_checkpoint(self) -> dict[str, set[str]]:
         sites = defaultdict(set)
         for fact in self._past.facts.values():
             if fact.marks.checkpoint != self._past.checkpoint:
-                sites[fact.function].add(fact.slot.address.hints.site)
+                sites[fact.function].add(fact.hints.site)
         return sites
 
     def is_foreign(self, fact: Fact, visit: Visit) -> bool:
         """Return whether an outcome belongs to another branch of this run."""
-        return self._branches.is_unrelated(fact.slot.address.hints.branch, visit.origin.branch)
+        return self._branches.is_unrelated(fact.hints.branch, visit.origin.branch)
 
     @staticmethod
     def is_own(fact: Fact, visit: Visit) -> bool:
         """Return whether a branch with the same function and plain arguments recorded it."""
-        return stable_part(fact.slot.address.hints.branch) == stable_part(visit.origin.branch)
+        return stable_part(fact.hints.branch) == stable_part(visit.origin.branch)
 
     def is_edited(self, fact: Fact, visit: Visit) -> bool:
         """Return whether the function of the call's branch was edited since the outcome."""
-        recorded, own = fact.slot.address.hints.site, visit.origin.site
+        recorded, own = fact.hints.site, visit.origin.site
         differs = outermost_code(recorded) != outermost_code(own)
+        differs = differs and self.is_redeployed(fact, visit)
         return differs and visit.origin.branch != THREAD and self.is_own(fact, visit)
 
     def is_same_code(self, fact: Fact, visit: Visit) -> bool:
         """Return whether the same line of the same program makes the call."""
-        recorded = fact.slot.address.hints
-        is_same_function = recorded.function == visit.slot.address.hints.function
-        is_same_line = is_same_function and recorded.site == visit.origin.site
-        return is_same_line and fact.source in ("", self._source)
+        own = visit.slot.hints or visit.slot.address.hints
+        is_same_line = not differ_in_unchanged_code(fact.hints.site, visit.origin.site)
+        is_same_function = fact.hints.function == own.function
+        return is_same_line and is_same_function and not self.is_redeployed(fact, visit)
 
     def _may_be_nested(self, fact: Fact, visit: Visit) -> bool:
         """Release 0.3.0 did not mark the steps inside other steps, which a replay never takes."""
-        hints, own = fact.slot.address.hints, outermost_code(visit.origin.site)
+        hints, own = fact.hints, outermost_code(visit.origin.site)
         code = outermost_code(hints.site)
         if code == own:
             return False
@@ -265,7 +285,7 @@ class Comparison:
 
     @cached_property
     def _recorded_codes(self) -> set[str]:
-        return {outermost_code(one.slot.address.hints.site) for one in self._past.facts.values()}
+        return {outermost_code(one.hints.site) for one in self._past.facts.values() if one.function}
 
     # ---- what corresponds
 
@@ -274,7 +294,7 @@ class Comparison:
         is one if the order is known, and none if the call had not finished."""
         own = [fact for fact in facts if self.is_own(fact, visit)] or list(facts)
         branch = visit.origin.branch
-        is_one_branch = len({fact.slot.address.hints.branch for fact in own}) == 1
+        is_one_branch = len({fact.hints.branch for fact in own}) == 1
         if not is_one_branch or not self._branches.is_unique(branch):
             return own
         if own[0].marks.order:

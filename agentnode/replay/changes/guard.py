@@ -1,46 +1,43 @@
-"""The guard that parks a run whose replay leaves its recorded past.
+"""The guard, which asks the verifier about each call of a replay and parks the run if it objects.
 
-Up to the horizon (`agentnode.replay.changes.past`), it looks for two changes:
-
-- A new call of a function whose recorded outcome no call has taken: its arguments have changed.
-- A new step, and a skipped one before a commitment: the one may have replaced the other.
-
-A new call first lets the other branches replay, because they may still take those outcomes."""
+It gives the verifier the facts that only the running handler can supply, after the other branches
+have had their turn. It also writes the notes that keep the journal's path up to date."""
 
 from __future__ import annotations
 
 import asyncio
-import bisect
 import contextlib
 import itertools
 import json
 import math
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Any, Final, Protocol
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Any, Protocol
 
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
-from agentnode.replay.branches import THREAD, Branches, Origin
-from agentnode.replay.calls import Call, Kind
+from agentnode.replay.branches import Branches, Origin
+from agentnode.replay.calls import Call, Kind, is_decision
 from agentnode.replay.changes import parking
-from agentnode.replay.changes.blocking import busy_branches, is_sleeping
+from agentnode.replay.changes.blocking import busy_branches
 from agentnode.replay.changes.comparison import Comparison, Visit
+from agentnode.replay.changes.keeping import Keeps
+from agentnode.replay.changes.others import Others
+from agentnode.replay.changes.outlook import Outlook
 from agentnode.replay.changes.parking import Change
-from agentnode.replay.changes.past import APPROVAL, CHILD, Fact, Past
+from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.readings import Readings
+from agentnode.replay.changes.rounds import Rounds
+from agentnode.replay.changes.verifier import Role, Verdict, Verifier
 from agentnode.replay.history import PATH_KEY, History
 from agentnode.replay.journal import Journal
-from agentnode.replay.order import Order, Turn
+from agentnode.replay.marking import Marker
+from agentnode.replay.order import Order
 from agentnode.replay.slots import Slot
 from coord.client.journal_types import PARKED_KEY
 from coord.common import clock
-
-# How long branches that await something other than durable calls may go without making one. They
-# may be waiting for a semaphore that the new call holds, so the wait cannot be unlimited.
-_PATIENCE_S: Final = 10.0
-_SLEEP_PATIENCE_S: Final = 120.0
-_POLL_S: Final = 0.05
 
 
 class _Run(Protocol):
@@ -49,8 +46,7 @@ class _Run(Protocol):
     journal: Journal
     branches: Branches
     order: Order
-    source: str
-    checkpoint: str
+    marker: Marker
     replayed_to: int
 
     def check(self) -> None: ...
@@ -61,37 +57,31 @@ class _Run(Protocol):
 
 
 class Guard:
-    """Compares one run with its past. `enter` and `leave` need the run's lock, and the coroutines
+    """Compares one run with its past. The plain methods need the run's lock, and the coroutines
     belong to the event loop. Once the run is parked, they raise its suspension."""
 
     def __init__(self, run: _Run, entries: Sequence[JournalEntry]) -> None:
-        self._run = run
-        self.past = Past(entries, run.history, run.held.claim)
-        self._comparison = Comparison(self.past, run.history, run.branches, run.source)
+        self._run, marker = run, run.marker
+        self.past = past = Past(entries, run.history, run.held.claim, (marker.source, marker.code))
+        behaviors = () if marker.program is None else marker.program.fixed.behaviors
+        self._comparison = Comparison(past, run.history, run.branches, behaviors)
+        self._keeps = Keeps(past, self._comparison, marker.source)
+        own = (one for one in past.facts.values() if not one.marks.scope)
+        self._verifier = Verifier[Fact, Visit](own)
+        self._others = Others(run, past)
+        self.readings = Readings(past, self._comparison, run.history, marker.program)
+        self.rounds = Rounds(past)
         self.change: Change | None = None
-        self._added: list[Visit] = []  # new calls that have skipped outcomes, one for each loop
-        self._skipping: list[Visit] = []  # all of them
-        self._active: set[Visit] = set()  # the handler's own open calls, except waits
-        self._doubting: set[Visit] = set()  # the calls that wait in `_certain`
+        self._skipping: list[Visit] = []  # the new steps that have skipped records
+        self._loops: dict[object, Visit] = {}  # the first of them in each loop
         self._after_skip: dict[str, Visit] = {}  # by site, the first new call after a checkpoint
-        self._loops: dict[object, Visit] = {}
         self._volatile: set[str] = set()  # sites whose arguments vary without changing the outcome
         self._trying: dict[Visit, None] = {}  # changed steps whose outcomes are still unknown
         self._held: dict[Visit, float] = {}  # new calls, and how far the others have replayed
         self._new_waits: deque[Visit] = deque()
         self._joining: dict[str, Visit] = {}  # the next commitment puts them on the path
+        self._replaced: list[str] = []  # and takes these off it
         self._notes = itertools.count(1)
-        self._progress_s = clock.now_s()
-        cancelled = (slot.failure for slot in run.history.failures.values() if slot.cancelled)
-        self._cancellations = sorted(one.position for one in cancelled if one is not None)
-        # ---- what an operator has allowed this code to keep
-        notes = [one for one in self.past.keeps if one.get("source") == run.source]
-        self._renamed = {new: old for one in notes for new, old in one["renamed"].items()}
-        self._accepted = {call for one in notes for call in one["added"]}
-        self._keepable = {at for one in notes for at in one["later"]}
-        self._keepable.update(pair["recorded"] for one in notes for pair in one["pairs"])
-        self._kept: dict[Fact, Visit] = {}
-        self._newly_kept: dict[str, str] = {}
 
     async def start(self) -> None:
         """Record what the claim shows of the past, if the next claim will not."""
@@ -102,48 +92,59 @@ class Guard:
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
         """Note that a call has got its slot."""
-        visit = self._comparison.begin(call, slot, origin, commits, self._run.checkpoint)
+        visit = self._comparison.begin(call, slot, origin, commits, self._run.marker.checkpoint)
         fact = self.past.facts.get(slot.scope)
+        visit.is_allowed = self._keeps.allows(visit)
+        if fact is not None:
+            fact.is_reached = True
+            if others := self.readings.took(visit, fact):
+                self._note_skipped(visit, others)
         if call.kind is not Kind.WAIT and origin.scope is None:
-            self._active.add(visit)
+            self._others.active.add(visit)
         if visit.recorded_at < math.inf:
-            self._progress_s = clock.now_s()
+            self._others.progress_s = clock.now_s()
         elif commits and call.kind is Kind.WAIT:
             self._new_waits.append(visit)
         is_optional = fact.is_optional if fact is not None else origin.cleanup and visit.function
-        if is_optional or slot.scope in self.past.off_path:
+        if (is_optional and not call.named and visit.function) or slot.scope in self.past.off_path:
             self._joining[slot.scope] = visit
         return visit
 
     def must_admit(self, visit: Visit) -> bool:
         """Return whether a call needs `admit`."""
-        if self.change is not None or self._added or self._kept or self.past.kept:
+        if self.change is not None or self._verifier.added or self._keeps.takers or self.past.kept:
             return True
-        is_commitment = visit.commits and visit.recorded_at == math.inf
-        return is_commitment or (visit.is_new and visit.passed < math.inf)
+        if visit.recorded_at == math.inf and (visit.commits or self.rounds.doubt):
+            return True
+        return visit.is_new and (visit.passed < math.inf or any(self._verifier.unreached()))
 
     async def admit(self, visit: Visit) -> None:
         """Return when a call may run or be replayed. This may give it another slot."""
         if self.change is not None and visit.origin.scope is None:
             await self._park(visit, self.change)
-        if self._added and visit.slot.cancelled:  # what cancelled it may never happen now
-            await self._turn(visit.recorded_at - 0.5)
-            await self._check_replaced(visit, visit.recorded_at)
+        if self._verifier.added and visit.slot.cancelled:  # what cancelled it may never happen now
+            await self._others.turn(visit.recorded_at - 0.5)
+            await self._check_basis(visit, visit.recorded_at)
         if visit.call.kind is Kind.WAIT:
             return  # see `admit_waits`
         own = self.past.facts.get(visit.slot.scope)
-        if own is not None and own in self._kept:
-            reason = f"{self._kept[own]} was given entry {own.position}, which {visit} still needs"
+        if own is not None and (taker := self._keeps.takers.get(own)) is not None:
+            reason = f"{taker} was given entry {own.position}, which {visit} still needs"
             await self._park(visit, Change(reason, own, []))
-        kept = self.past.facts.get(self.past.kept.get(visit.slot.scope, ""))
-        if visit.is_new and kept is not None and kept.is_open:
-            self._keep(visit, kept)
-        if visit.is_new and self._keepable:
-            await self._look_for_kept(visit)
+        outlook = self._outlook(visit)
+        if visit.is_new:
+            await self._look_for_record(visit, outlook)
+        if visit.is_new and (doubt := self.rounds.doubt):
+            await self._park(visit, doubt)
         if visit.is_new and visit.passed < math.inf:
-            await self._compare(visit)
+            await self._compare(visit, outlook)
+        elif visit.is_new and not visit.commits:
+            await self._check_step(visit, outlook, math.inf)
         if visit.commits and visit.recorded_at == math.inf:
-            await self._catch_up(visit, math.inf, lambda _: False)
+            first = next(self.past.open_facts(visit.scope), None)
+            await self._others.catch_up(visit, first, lambda _: False)
+            if visit.is_new:
+                await self._check_commitment(visit, outlook)
             await self._commit(visit)
 
     async def admit_waits(self) -> bool:
@@ -152,18 +153,53 @@ class Guard:
         found = bool(self._new_waits)
         while self._new_waits:
             visit = self._new_waits.popleft()
+            if visit.is_new and is_decision(visit.call.args):
+                if doubt := self.rounds.doubt:
+                    await self._park(visit, doubt)
+                # A wait does nothing to the world, so it need not wait for the other branches.
+                if not (self._others.active or self._others.is_busy(visit)):
+                    await self._check_commitment(visit, Outlook(None, self._run.branches, visit))
             await self._commit(visit)
             if visit.is_new and any(self._comparison.missed(visit)):
                 await self._insert(visit)
         return found
 
-    async def _compare(self, visit: Visit) -> None:
-        comparison = self._comparison
+    def _outlook(self, visit: Visit) -> Outlook:
+        return Outlook(self._run.marker.program, self._run.branches, visit)
+
+    async def _look_for_record(self, visit: Visit, outlook: Outlook) -> None:
+        """Give a new call a record, if an operator or the rules for unchanged code allow that."""
+        keeps, comparison = self._keeps, self._comparison
+
+        def is_reusable(fact: Fact) -> bool:
+            return self.readings.verdict(visit, fact, outlook) is Verdict.REUSE
+
+        def repeated() -> list[Fact]:
+            found = self.readings.rivals(visit, math.inf, outlook)
+            return comparison.counterparts(visit, found) if found and is_reusable(found[0]) else []
+
+        if (kept := keeps.noted(visit)) is None and keeps.positions:
+            kept = await self._others.take_turn_of(partial(keeps.candidates, visit))
+            if kept is not None and kept.position in keeps.positions:
+                keeps.unnoted[visit.slot.scope] = kept.slot.scope
+            else:
+                kept = None
+        if kept is None and visit.role in (Role.SEND, Role.WRITE):
+            kept = await self._others.take_turn_of(repeated)
+            kept = kept if kept and is_reusable(kept) and comparison.is_own(kept, visit) else None
+        if kept is not None:
+            self._joining.pop(visit.slot.scope, None)
+            keeps.give(visit, kept)
+
+    async def _compare(self, visit: Visit, outlook: Outlook) -> None:
+        """Judge a new call that comes before the horizon."""
+        comparison, readings = self._comparison, self.readings
 
         def rivals(until: float) -> list[Fact]:
-            found = comparison.rivals(visit, until, visit.function)
+            found = readings.rivals(visit, until, outlook)
             if found and not comparison.counterparts(visit, found):  # it had not finished
-                return [fact for fact in found if not self._is_excused(fact, visit)]
+                kept, is_same = self._keeps.positions, comparison.is_same_code
+                return [one for one in found if not (one.position in kept or is_same(one, visit))]
             return found
 
         def has_rivals(until: float) -> bool:
@@ -172,41 +208,73 @@ class Guard:
 
         self._held[visit] = 0
         try:
-            until = await self._catch_up(visit, self.past.horizon, has_rivals)
+            first = next(self.past.open_facts(visit.scope, self.past.horizon), None)
+            until = await self._others.catch_up(visit, first, has_rivals)
             if visit.origin.site in self._volatile:
                 found = rivals(until)
             else:
-                found = await self._certain(visit, lambda: rivals(until))
+                found = await self._others.certain(
+                    visit, lambda: rivals(until), partial(self._is_settled, visit), lambda _: False
+                )
+            if not found and not visit.commits:
+                await self._check_step(visit, outlook, until)
         except asyncio.CancelledError:  # the handler may see this in place of a recorded outcome
-            visit.skipped = rivals(math.inf)[::-1]
+            self._verifier.ran(visit, rivals(math.inf))
             self._skipping.append(visit)
-            self._added.append(visit)
             raise
         del self._held[visit]
         if found:
-            likely = comparison.counterparts(visit, found)
-            await self._check_replaced(visit, found[0].position)  # that would be the cause
-            if not self._may_try(visit, likely):
-                what = "content" if visit.function.startswith(APPROVAL) else "arguments"
-                change = parking.changed_call(visit, found[0], likely, f"has other {what}")
-                await self._park(visit, change)
+            await self._check_basis(visit, found[0].position)  # that would be the cause
+            await self._apply_verdict(visit, found, outlook)
+        elif (taken := readings.taken_by_equal(visit)) and not self._is_accepted(visit):
+            await self._park(visit, parking.ambiguous(visit, taken))
+        is_early = any(comparison.missed(visit, until))
+        if is_early and not (visit.commits or visit.call.internal or visit.rivals):
+            self._note_skipped(visit, comparison.missed(visit, until), until)
+        if is_early or (visit.commits and any(self._verifier.unreached())):
+            await self._insert(visit)
+        if self.past.skipped and visit.function and not (visit.rivals or visit.call.named):
+            await self._compare_with_skipped(visit)
+
+    async def _apply_verdict(self, visit: Visit, rivals: list[Fact], outlook: Outlook) -> None:
+        likely = self._comparison.counterparts(visit, rivals)
+        verdicts = {self.readings.verdict(visit, one, outlook) for one in likely}
+        has_run = visit.recorded_at < math.inf and not visit.commits  # so comparing costs nothing
+        if likely and (has_run or Verdict.COMPARE in verdicts):
             visit.rivals = likely
             self._trying[visit] = None
-        if any(comparison.missed(visit, until)):
-            if not visit.rivals and visit.slot.scope not in self._accepted:
-                self._note_skipped(visit, until)
+        elif Verdict.REPLACE in verdicts:
+            visit.is_allowed = likely[0].is_excused = True
+            self._replaced.append(likely[0].slot.scope)
             await self._insert(visit)
-        if self.past.skipped and visit.function and not visit.rivals:
-            await self._compare_with_skipped(visit)
+        else:
+            await self._park(visit, parking.other_arguments(visit, rivals[0], likely))
+
+    async def _check_step(self, visit: Visit, outlook: Outlook, until: float) -> None:
+        """Invariant 4. Adapters check their own steps."""
+        is_exempt = visit.is_allowed or self._is_accepted(visit) or visit.recorded_at < math.inf
+        if visit.call.internal or is_exempt or (visit.call.named and not visit.function):
+            return
+
+        def gone() -> list[Fact]:
+            decisions = [one for one in self._verifier.unreached() if one.role is Role.DECISION]
+            missed = self._comparison.missed(visit, until)
+            facts = [one for one in missed if one.is_edited or one.is_basis or one.is_paid]
+            facts = sorted({*decisions, *facts}, key=lambda one: one.position)
+            concerns = self._others.concerning(visit.origin.branch) if facts else None
+            return self._verifier.before_step(filter(concerns, facts), outlook.is_gone)
+
+        if found := await self._others.certain(visit, gone, awaits_calls=lambda _: False):
+            await self._check_basis(visit, found[0].position)
+            await self._park(visit, self.readings.describe(visit, found, outlook))
 
     async def _compare_with_skipped(self, visit: Visit) -> None:
         """A new call after a checkpoint is usually the next piece of work. It is a change only if
         the run then replays a commitment, which `_check_skipped` detects."""
-        if visit.origin.site in self._after_skip or visit.slot.scope in self._accepted:
+        if visit.origin.site in self._after_skip or self._is_accepted(visit):
             return
         self._after_skip[visit.origin.site] = visit
-        found = self._comparison.before_checkpoint(visit, self.past.horizon)
-        if any(self._comparison.is_redeployed(fact, visit) for fact in found):
+        if self._comparison.before_checkpoint(visit, self.past.horizon):
             await self._insert(visit)
 
     async def _check_skipped(self, commitment: Visit) -> None:
@@ -230,31 +298,18 @@ class Guard:
                     " give the calls of a loop a key that includes the round",
                 )
 
-    def _note_skipped(self, visit: Visit, until: float) -> None:
+    def _is_accepted(self, visit: Visit) -> bool:
+        return visit.slot.scope in self._keeps.accepted
+
+    def _note_skipped(self, visit: Visit, missed: Iterable[Fact], until: float = math.inf) -> None:
+        """Tell the verifier that a step runs. The calls of a loop share one list."""
         origin = visit.origin
-        loop = origin.inside, origin.branch, origin.site, visit.function, visit.checkpoint, until
-        first = self._loops.setdefault((loop, visit.commits, visit.call.internal), visit)
-        if first is visit:
-            missed = self._comparison.missed(visit, until)
-            visit.skipped = [fact for fact in missed if _may_replace(visit, fact)][::-1]
-            self._added += [visit] if visit.skipped else []
+        loop = origin.inside, origin.branch, visit.place, visit.checkpoint, until, visit.is_new
+        first = self._loops.setdefault(loop if visit.function else (*loop[:2], until), visit)
+        if first is visit and not self._is_accepted(visit):
+            self._verifier.ran(visit, missed)
         visit.skipped = first.skipped
         self._skipping.append(visit)
-
-    def _replaced(self, added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
-        loops = {id(one.skipped) for one in added}
-        calls = [one for one in self._skipping if id(one.skipped) in loops]
-        return parking.replaced_steps(calls, skipped)
-
-    def _is_excused(self, fact: Fact, visit: Visit) -> bool:
-        return fact.position in self._keepable or self._comparison.is_same_code(fact, visit)
-
-    def _may_try(self, visit: Visit, facts: list[Fact]) -> bool:
-        """Unchanged code may pass a step the time or a setting, and still get the same outcome."""
-        if visit.commits or not facts:
-            return False
-        is_same_code = any(self._comparison.is_same_code(fact, visit) for fact in facts)
-        return is_same_code or visit.recorded_at < math.inf
 
     async def _insert(self, visit: Visit) -> None:
         """Keep a new call off the path until the run commits to it, so that it cannot hinder a
@@ -265,52 +320,42 @@ class Guard:
             self.past.off_path.add(call)
             await self._note(inserted=[call])
 
-    # ---- an operator's --keep
-
-    async def _look_for_kept(self, visit: Visit) -> None:
-        name = self._renamed.get(visit.function or visit.slot.scope, visit.function)
-
-        def counterparts() -> list[Fact]:
-            facts = list(self._comparison.missed(visit, function=name)) if name else []
-            renamed = [one for one in facts if visit.has_arguments_of(one)]
-            return renamed if len(renamed) == 1 else self._comparison.counterparts(visit, facts)
-
-        while found := counterparts():
-            await self._turn(found[0].position - 0.5)  # it takes the outcome's place in the order
-            if found[0].is_open:
-                if counterparts() == found[:1] and found[0].position in self._keepable:
-                    self._newly_kept[visit.slot.scope] = found[0].slot.scope
-                    self._keep(visit, found[0])
-                return
-
-    def _keep(self, visit: Visit, fact: Fact) -> None:
-        self._joining.pop(visit.slot.scope, None)
-        self._kept[fact], fact.is_replaced = visit, True
-        visit.slot, visit.recorded_at, visit.is_new = fact.slot, fact.position, False
-
     # ---- the end of a call
 
     def leave(self, visit: Visit) -> None:
         """Note that the handler observes the end of a call."""
-        self._active.discard(visit)
+        self._others.active.discard(visit)
         self._comparison.end(visit)
+        call = visit.slot.scope
+        if visit.commits and not visit.is_new and call not in self.past.inserted:
+            position = self.past.commitments.get(call, 0) if self.change is None else 0
+            if any(self._verifier.unreached(position)):
+                own = self._run.branches.lineage_of(visit.origin.branch)
+                is_alone = self._run.branches.is_sequential
+                self._verifier.pass_over(
+                    position, lambda one: is_alone or one.hints.branch == own[0]
+                )
 
     def must_confirm(self, visit: Visit) -> bool:
         """Return whether a call needs `confirm`."""
-        has_new_calls = self._added or self._after_skip
-        return bool(visit.rivals or (has_new_calls and visit.commits and not visit.is_new))
+        if visit.is_new:
+            return not visit.commits
+        return bool(visit.commits and (self._verifier.added or self._after_skip))
 
     async def confirm(self, visit: Visit, outcome: bytes | None) -> None:
         """Return if the handler may see an outcome. None stands for an exception."""
-        if not visit.rivals:
+        if not visit.is_new:
             await self._check_skipped(visit)
-            await self._check_replaced(visit, self.past.commitments.get(visit.slot.scope, 0))
+            await self._check_basis(visit, self.past.commitments.get(visit.slot.scope, 0))
+        elif outcome is not None and not visit.rivals:
+            self.readings.ran(visit, outcome)
+        if not visit.rivals:
             return
         rivals, visit.rivals = visit.rivals, []
         del self._trying[visit]
         for fact in rivals:
-            if not fact.is_replaced and fact.entry.outcome == outcome:
-                fact.is_replaced = True
+            if not fact.is_excused and fact.entry.outcome == outcome:
+                fact.is_excused = True
                 self._volatile.add(visit.origin.site)
                 self._joining.pop(visit.slot.scope, None)
                 return
@@ -333,37 +378,83 @@ class Guard:
             return parking.changed_call(visit, visit.rivals[0], visit.rivals, "has other arguments")
         comparison = self._comparison
         for visit, until in self._held.items():
-            overdue = [
-                fact
-                for fact in comparison.missed(visit, max(until, self._run.replayed_to))
-                if _may_replace(visit, fact) and comparison.is_own(fact, visit)
-            ]
-            if not overdue or not self._run.branches.is_unique(visit.origin.branch):
+            missed = comparison.missed(visit, max(until, self._run.replayed_to))
+            overdue = [one for one in missed if one.is_basis and comparison.is_own(one, visit)]
+            if not overdue or visit.call.internal:
+                continue
+            if not self._run.branches.is_unique(visit.origin.branch):
                 continue
             rivals = [fact for fact in overdue if fact.function == visit.function]
             if likely := comparison.counterparts(visit, rivals):
                 return parking.changed_call(visit, rivals[0], likely, "has other arguments")
-            if not rivals:
+            if not (rivals or visit.commits):
                 return parking.replaced_steps([visit], overdue)
         return None
 
     # ---- commitments
 
+    def _blocking(self, visit: Visit | None, outlook: Outlook | None) -> list[Fact]:
+        """Invariant 1. No call stands for the result."""
+        if not (facts := list(self._verifier.unreached())):
+            return []
+        concerns = self._others.concerning("" if visit is None else visit.origin.branch)
+        is_gone = (lambda _: True) if outlook is None else outlook.is_gone
+        return self._verifier.before_commitment(visit, list(filter(concerns, facts)), is_gone)
+
+    async def _check_commitment(self, visit: Visit, outlook: Outlook) -> None:
+        if (first := next(self._verifier.unreached(), None)) is None:
+            return
+        await self._others.catch_up(visit, first, lambda _: False)
+        if found := await self._others.certain(visit, lambda: self._blocking(visit, outlook)):
+            await self._check_basis(visit, math.inf)
+            await self._park(visit, self.readings.describe(visit, found, outlook))
+
+    def check_key_read(self, slot: Slot) -> bool:
+        """Return whether a running step may read its idempotency key, which makes it an action.
+        This cannot wait for other branches, so it judges only a run that has none."""
+        visit = next((one for one in self._others.active if one.slot is slot), None)
+        if visit is not None and visit.is_new and self._run.branches.is_sequential:
+            outlook = self._outlook(visit)
+            if self.change is None and (found := self._blocking(visit, outlook)):
+                self.change = self.readings.describe(visit, found, outlook)
+        return self.change is None or visit is None or not visit.is_new
+
+    def check_round(self, visit: Visit, is_stale: bool) -> bool:
+        """Note a call after a checkpoint, which `is_stale` if its entry has another one. Return
+        False if that cannot be judged: a sleep, or an entry of an earlier release."""
+        fact = self.past.facts.get(visit.slot.scope)
+        if fact is None or not fact.code:
+            return False
+        if not is_stale:
+            self.rounds.replay_current(visit, fact)
+        elif not visit.is_allowed and self._outlook(visit).is_in_saving_loop:
+            self.rounds.replay_earlier(visit, fact)
+        return True
+
+    def check_checkpoint(self, mark: str) -> bool:
+        """Return whether the handler may save the checkpoint with this mark."""
+        self.change = self.change or self.rounds.save(mark)
+        if mark == self.past.checkpoint and self.past.has_skipped:
+            self.past.repeat_round()
+            self._verifier.refresh()
+        return self.change is None
+
     async def _commit(self, visit: Visit) -> None:
-        """Check that the run may make a new commitment, and note the path that it commits to."""
-        await self._check_replaced(visit, math.inf)
+        """Check the basis of a new commitment, and note the path that it commits to."""
+        await self._check_basis(visit, math.inf)
         past, comparison = self.past, self._comparison
         first = 0 if visit.passed == math.inf else past.horizon
-        stale = [fact for fact in past.open_facts(visit.scope) if fact.position > first]
-        if stale and self._is_busy(visit):
+        steps = (fact for fact in past.open_facts(visit.scope) if fact.role is Role.STEP)
+        stale = [fact for fact in steps if fact.position > first]
+        if stale and self._others.is_busy(visit):
             stale = [fact for fact in stale if not comparison.is_foreign(fact, visit)]
-        off = [fact.slot.scope for fact in stale]
+        off, self._replaced = [*self._replaced, *[fact.slot.scope for fact in stale]], []
         on = [call for call, one in list(self._joining.items()) if self._may_join(one, visit)]
         for call in on:
             del self._joining[call]
         past.take_off_path(off)
         past.off_path.difference_update(on)
-        kept, self._newly_kept = self._newly_kept, {}
+        kept, self._keeps.unnoted = self._keeps.unnoted, {}
         if off or on or kept:
             await self._note(off=off, on=on, kept=kept)
 
@@ -377,32 +468,57 @@ class Guard:
         is_apart = self._run.branches.is_unrelated(commitment.origin.branch, visit.origin.branch)
         return is_handled and not is_apart
 
-    async def _check_replaced(self, visit: Visit, before: float) -> None:
-        """Park the run if a new step has run, and one before this position was skipped."""
-        self._added = [one for one in self._added if one.has_skipped()]
-        # A new child waits for its own result before the code can reach the recorded children.
-        added = [one for one in self._added if before < math.inf or not one.commits]
+    async def _check_basis(self, visit: Visit, before: float) -> None:
+        """Invariant 2, for a commitment at this position."""
+        if not self._verifier.added:
+            return
+        branches, before = self._run.branches, min(before, self._last_binding())
 
         def skipped() -> list[Fact]:
-            # Another branch that is still running may yet take its own.
-            branches, own = self._run.branches, visit.origin.branch
-            overdue = [one for one in added if one.has_skipped(before)]
-            running = {one.hint for one in branches} if overdue else set()
-            others = running.difference(branches.lineage_of(own))
-            return _skipped_by([one for one in overdue if one.origin.branch not in others], before)
+            running = {one.hint for one in branches}
+            others = running.difference(branches.lineage_of(visit.origin.branch))
+            return self._verifier.skipped(before, lambda one: one.origin.branch not in others)
 
-        if added and (found := await self._certain(visit, skipped, after_added=True)):
-            await self._park(visit, self._replaced(added, found))
+        def is_foreign(found: list[Fact]) -> bool:
+            # An edit may have changed the hints of the branches that its new steps are delaying.
+            return not any(self._comparison.is_own(fact, visit) for fact in found)
+
+        is_settled = partial(self._is_settled, visit)
+        if found := await self._others.certain(visit, skipped, is_settled, is_foreign):
+            await self._park(visit, self._replaced_steps(found))
+
+    def _last_binding(self) -> float:
+        """Return a position after the last commitment that the run has reached or must reach."""
+        facts, calls = self.past.facts, reversed(self.past.commitments_in_order)
+        for call, position in calls:
+            if call not in facts or facts[call].is_reached or facts[call].must_be_reached:
+                return position + 1
+        return 0
+
+    def _is_settled(self, visit: Visit, found: list[Fact]) -> bool:
+        """Return whether no other branch will take these records, although some are busy."""
+        branches, comparison = self._run.branches, self._comparison
+        is_root = not visit.origin.branch and branches.root not in busy_branches(branches)
+        own = [fact for fact in found if comparison.is_own(fact, visit)]
+        return any(is_root or comparison.is_edited(fact, visit) for fact in own)
+
+    def _replaced_steps(self, skipped: Sequence[Fact]) -> Change:
+        loops = {id(one.skipped) for one in self._verifier.added}
+        calls = [one for one in self._skipping if id(one.skipped) in loops]
+        return parking.replaced_steps(calls, skipped)
 
     async def finish(self, has_result: bool) -> str:
         """Return why the run is parked, or "". A result is a commitment too."""
         if self.change is None and has_result:
-            found = _skipped_by(self._added, math.inf)
-            self.change = self._replaced(self._added, found) if found else self._overtaken()
+            if found := self._verifier.skipped(self._last_binding(), lambda _: True):
+                self.change = self._replaced_steps(found)
+            elif found := self._blocking(None, None):
+                self.change = parking.unreached(None, found)
+            self.change = self.change or self._overtaken() or self.rounds.doubt
         if self.change is None:
             return ""
         run = self._run
-        note = parking.note_of(self.change, self.past, run.history, run.source)
+        note = parking.note_of(self.change, self.past, run.history, run.marker.source)
         if self.past.parked is None or json.loads(self.past.parked.outcome) != note:
             with contextlib.suppress(Exception):  # the run is parked even if its journal is full
                 await self._write(f"{PARKED_KEY}{run.held.claim.fencing_token}", note)
@@ -427,79 +543,7 @@ class Guard:
 
     def may_park_after(self, visits: Sequence[Visit]) -> bool:
         """Return whether the run could still be parked once these open calls have ended."""
-        if self._trying or self._held or any(one.has_skipped() for one in self._added):
+        if self._trying or self._held or any(one.has_skipped() for one in self._verifier.added):
             return True
-        return not self._comparison.is_past_horizon_after(visits)
-
-    # ---- other branches
-
-    async def _catch_up(
-        self, visit: Visit, last: float, has_found: Callable[[float], object]
-    ) -> float:
-        """Let other branches replay the outcomes up to `last`, and return the position reached. A
-        recorded cancellation may wait for this very call, so `has_found` can stop before one."""
-        end = min(visit.recorded_at, self._run.journal.inherited + 1)
-        first = next(self.past.open_facts(visit.scope, min(last, end)), None)
-        if first is None or self._run.order.is_free:
-            return math.inf
-        for position in self._cancellations[bisect.bisect(self._cancellations, first.position) :]:
-            if position >= end:
-                break
-            await self._turn(position - 0.5)
-            if has_found(position):
-                return position
-        await self._turn(end - 0.5)
-        return math.inf
-
-    async def _turn(self, position: float) -> None:
-        turn = Turn()
-        self._run.order.add(turn, position)
-        try:
-            await turn.wait()
-        finally:
-            turn.finish()
-        self._run.check()
-
-    async def _certain(
-        self, visit: Visit, missing: Callable[[], list[Fact]], *, after_added: bool = False
-    ) -> list[Fact]:
-        """Return the outcomes that are still missing once no other branch can take them."""
-        branches, began_s = self._run.branches, clock.now_s()
-        while found := missing():
-            own = [fact for fact in found if self._comparison.is_own(fact, visit)]
-            # An edit may have changed the hints of the branches that its new steps are delaying.
-            delayed = self._active - {visit} if after_added and not own else set()
-            if not delayed and not self._is_busy(visit):
-                break
-            busy = list(busy_branches(branches))
-            is_root = not visit.origin.branch and branches.root not in busy
-            if any(is_root or self._comparison.is_edited(fact, visit) for fact in own):
-                break
-            will_continue = delayed - self._doubting or any(map(is_sleeping, busy))
-            patience_s = _SLEEP_PATIENCE_S if will_continue else _PATIENCE_S
-            idle_s = clock.now_s() - max(began_s, self._progress_s)
-            if idle_s >= patience_s:
-                break
-            self._doubting.add(visit)
-            await asyncio.sleep(max(_POLL_S, idle_s / 4))
-            self._run.check()
-            await self._catch_up(visit, self.past.horizon, lambda _: True)
-        self._doubting.discard(visit)
-        return found
-
-    def _is_busy(self, visit: Visit) -> bool:
-        return visit.origin.branch == THREAD or any(busy_branches(self._run.branches))
-
-
-def _may_replace(visit: Visit, fact: Fact) -> bool:
-    """Return whether a new call may produce the value that a recorded one has produced."""
-    if fact.is_commitment and not fact.function.startswith(CHILD):
-        return False
-    if visit.commits:
-        return visit.function.startswith(CHILD)
-    return not visit.call.internal
-
-
-def _skipped_by(added: Sequence[Visit], before: float) -> list[Fact]:
-    found = {fact for one in added for fact in one.skipped if fact.position < before}
-    return sorted((fact for fact in found if fact.is_open), key=lambda fact: fact.position)
+        is_past_horizon = self._comparison.is_past_horizon_after(visits)
+        return not is_past_horizon or bool(self.rounds.doubt or self._blocking(None, None))

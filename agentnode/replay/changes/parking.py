@@ -10,15 +10,23 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.replay.arguments import changed_argument
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.changes.past import APPROVAL, WAITS, Fact, Past, is_commitment
+from agentnode.replay.changes.verifier import Role
 from agentnode.replay.history import History
+from agentnode.replay.marks import marks_in
 from agentnode.replay.slots import Address, Note
 
 # The calls that follow up on a child, a request or a message, none of which a rerun undoes.
 _FOLLOW_UP: Final = re.compile(
     r"(step|wait) (child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+$|\$(reply|mailbox):)"
+)
+_UNKNOWN: Final = "whose outcome is unknown. Check whether it has happened before you use --rerun"
+_NO_KEEP: Final = "--keep never skips a decision: roll back, or use --rerun to discard it"
+_READ_IN_A_STEP: Final = (
+    "The code is unchanged, so use ctx.now(), ctx.uuid() or a step for whatever varies"
 )
 _NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": [], "passed": []}
 
@@ -30,6 +38,8 @@ class Change(NamedTuple):
     reason: str
     first: Fact | None  # None for a change that an adapter has found inside its framework
     calls: Sequence[tuple[Visit, Fact | None]]
+    allows: Visit | None = None  # --keep lets the calls from its line run
+    skips: Sequence[Fact] = ()  # and lets the run leave out these actions
 
 
 def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: str) -> Change:
@@ -40,24 +50,76 @@ def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: s
         reason += (
             f". --keep cannot tell which of {len(counterparts)} concurrent calls it corresponds to"
         )
+    elif paired is not None and not paired.has_outcome:
+        reason, paired = f"{reason}, {_UNKNOWN}", None
     return Change(reason, first, [(visit, paired)])
+
+
+def other_arguments(visit: Visit, first: Fact, counterparts: Sequence[Fact]) -> Change:
+    """Describe a call that may not run, because it would repeat a recorded one."""
+    fact, own = (*counterparts, first)[0], marks_in(visit.slot.address.hints.marks)
+    how = "has other content" if visit.function.startswith(APPROVAL) else "has other arguments"
+    if fact.has_key or visit.call.named:
+        how = "has another key"
+    elif fact.slot.address.identity == visit.slot.address.identity:
+        how = "has other code" if fact.marks.values == own.values else "captures other values"
+    elif name := changed_argument(visit.call, fact.marks.arguments):
+        how = f"has another value for its argument {name!r}"
+    change = changed_call(visit, first, counterparts, how)
+    if fact.is_edited or fact.has_key:
+        return change
+    cost = " Running it would pay again." if fact.is_paid else ""
+    return change._replace(reason=f"{change.reason}.{cost} {_READ_IN_A_STEP}")
 
 
 def replaced_steps(added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
     """Describe new steps that ran while recorded ones did not. Calls with equal arguments are
     paired first, and the others in order."""
-    left, pairs = list(skipped), dict[Visit, Fact]()
+    left = [one for one in skipped if one.role in (Role.STEP, Role.EFFECT) and one.has_outcome]
+    pairs = dict[Visit, Fact]()
     for by_arguments in True, False:
         for visit in added:
             fits = [one for one in left if not by_arguments or visit.has_arguments_of(one)]
             if fits and visit not in pairs:
                 pairs[visit] = fits[0]
                 left.remove(fits[0])
-    reason = (
-        f"{added[0]} is new, and step {skipped[0].function!r} of entry {skipped[0].position} was"
-        " skipped"
-    )
+    reason = f"{added[0]} is new, and {skipped[0]} was skipped"
     return Change(reason, skipped[0], [(visit, pairs.get(visit)) for visit in added])
+
+
+def unreached(visit: Visit | None, facts: Sequence[Fact], replaced: Fact | None = None) -> Change:
+    """Describe a new call, or the result, that comes while these records are unreached. The call
+    probably stands for the record `replaced`."""
+    first, actions = facts[0], [one for one in facts if one.role is not Role.DECISION]
+    if visit is None:
+        reason = f"the handler ends, but {first} was skipped"
+        return Change(
+            f"{reason}. {_NO_KEEP}" if actions != facts else reason, first, [], None, actions
+        )
+    reason = f"{visit} is new, and {replaced or first} was skipped"
+    if replaced is None:
+        return Change(f"{reason}. --keep lets the new call run", first, [], visit, actions)
+    if replaced.role is Role.DECISION:
+        return Change(f"{reason}. {_NO_KEEP}", first, [])
+    if not replaced.has_outcome:
+        return Change(f"{reason}, {_UNKNOWN}", first, [])
+    return Change(reason, first, [(visit, replaced)])
+
+
+def ambiguous(visit: Visit, fact: Fact) -> Change:
+    """Describe a new call that equals an earlier one, which has taken a record by its order."""
+    reason = f"{visit} is new, but an equal call has taken {fact}, which may belong to either"
+    return Change(f"{reason}. Give the added call a key=", fact, [(visit, None)])
+
+
+def stale_round(visit: Visit, fact: Fact) -> Change:
+    """Describe a call in a resumed loop that has taken the record of an earlier round."""
+    reason = (
+        f"{visit} matches entry {fact.position}, which is from an earlier round of the loop that"
+        " resumed at its checkpoint. Give the call a key that includes the round, or use"
+        " ctx.restart instead of a checkpoint"
+    )
+    return Change(reason, fact, [], visit)
 
 
 def note_of(change: Change, past: Past, history: History, source: str) -> dict[str, Any]:
@@ -70,18 +132,21 @@ def note_of(change: Change, past: Past, history: History, source: str) -> dict[s
         "reason": change.reason,
         "pairs": [{"call": str(visit), "recorded": fact.position} for visit, fact in pairs],
         "later": [fact.position for fact in later if fact not in paired],
-        **(_rerun(first.position, past, history) if first else _NO_RERUN),
+        **(_rerun(first, past, history) if first else _NO_RERUN),
         # The rest is for the replay after --keep.
         "source": source,
         "renamed": {visit.function or visit.slot.scope: fact.function for visit, fact in pairs},
+        "allowed": [] if change.allows is None else [change.allows.place],
+        "skips": [fact.position for fact in change.skips],
         "added": [visit.slot.scope for visit, fact in change.calls if fact is None],
     }
 
 
-def _rerun(start: int, past: Past, history: History) -> dict[str, Any]:
+def _rerun(first: Fact, past: Past, history: History) -> dict[str, Any]:
     """Return what a rerun from a position discards, and the commitments that it passes."""
     taken = {slot.scope for slot in history.slots.values() if slot.taken and not slot.failure}
-    about = past.calls
+    taken.discard(first.slot.scope)
+    about, start = past.calls, first.position
     repeated, passed = {call for call in past.pending if not _FOLLOW_UP.match(call)}, {}
     signals = {name for name, unread in history.signals.items() if unread}
     for entry, call, address, note in about:

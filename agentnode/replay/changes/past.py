@@ -1,29 +1,40 @@
-"""The part of a journal that a replay must follow.
+"""The part of a journal that a replay must follow, as records for the verifier.
 
-A *commitment* is a call through which the outside world has seen the run: a wait for a signal,
-message or approval, an effect, a message, a board write or a child. The position of the last one is
-the *horizon*. Someone may have acted on every outcome up to there.
+The position of the last commitment is the *horizon*. Someone may have acted on every outcome up to
+there.
 
 A journal also keeps steps that the run did not build on, such as those of code that was rolled
 back. *Path notes* take them off the run's path, and put them on it if that changes."""
 
 from __future__ import annotations
 
+import contextlib
 import heapq
 import json
 import math
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
 from agentnode.base.ports import ClaimedTask, Handover, JournalEntry, JournalState
-from agentnode.replay.calls import Kind
-from agentnode.replay.history import PATH_KEY, History
-from agentnode.replay.marks import Marks, checkpoint_mark, marks_in
+from agentnode.replay.calls import Kind, is_decision
+from agentnode.replay.changes.verifier import Record, Role
+from agentnode.replay.hints import Hints
+from agentnode.replay.history import PATH_KEY, Aside, History
+from agentnode.replay.marks import (
+    AFTER_SAVE,
+    IN_LOOP,
+    PAID,
+    Marks,
+    checkpoint_mark,
+    hints_in,
+    marks_in,
+)
 from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
-from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
-from coord.common.records import dataclass
+from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, split_key
 
 CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval
@@ -31,6 +42,9 @@ UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal n
 _SUSPENDED: Final = "the handler has waited"  # the reason in a handover
 _FORK_LABEL: Final = "forked_from"
 _CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
+# The calls that follow up on a child, a request, an approval or a watch.
+_FOLLOW_UP: Final = re.compile(r"wait (child \S+ \w+ \d+$|\$(reply|approval):|board\.watch )")
+_NO_CALLS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN, JournalState.EFFECT_NOT_DONE)
 EFFECTS: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE)
 WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
 
@@ -40,40 +54,61 @@ def function_of(address: Address) -> str:
     return address.identity.rpartition(":")[0] or address.identity[:-12]
 
 
-@dataclass(slots=True, eq=False)
-class Fact:
-    """The successful outcome of a step or command without a key."""
+def role_of(kind: Kind, function: str, *, is_command: bool) -> Role:
+    """Return the role of a call, unless it is a sleep or a step that reads its idempotency key."""
+    if kind is not Kind.STEP:
+        return Role.EFFECT if kind is Kind.EFFECT else Role.DECISION
+    if function.startswith(CHILD):
+        return Role.CHILD
+    if not is_command:
+        return Role.STEP
+    if function.startswith(APPROVAL):
+        return Role.DECISION
+    # Applying an update twice would count twice, so it is no more repeatable than a message.
+    is_write = function.startswith("board.") and not function.startswith("board.update")
+    return Role.WRITE if is_write else Role.SEND
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class Fact(Record):
+    """A record, with what the matcher knows about its call. A call with a key has a `slot` of its
+    own, whose address holds the hints from its entry."""
 
     slot: Slot
     entry: JournalEntry
     function: str
     marks: Marks
-    source: str  # the mark of the code that recorded it; "" for release 0.3.0
-    is_commitment: bool
-    is_optional: bool  # it followed a failure, so unchanged code may take another path
-    is_replaced: bool = False  # a changed call of this run has the same outcome
-    is_off_path: bool = False
-    is_skipped: bool = False  # it precedes a checkpoint that the handler has read
+    source: str  # the mark of the file that recorded it; "" for release 0.3.0
+    code: str  # likewise of the program; "" for release 0.4.0
+    has_outcome: bool = True
+    is_refusal: bool = False  # an approval that was rejected or has timed out
 
     @property
-    def position(self) -> int:
-        return self.entry.number
+    def hints(self) -> Hints:
+        return self.slot.address.hints
 
-    @property
-    def is_open(self) -> bool:
-        """True while no call of this run has taken it, although one should."""
-        return not (self.slot.taken or self.is_replaced or self.is_skipped)
+    def __str__(self) -> str:
+        address, is_pending = self.slot.address, self.entry.number != self.position
+        name = address.identity if self.has_key or address.kind is Kind.WAIT else self.function
+        if address.kind is Kind.WAIT and (is_pending or not self.has_outcome):
+            return f"the pending wait {name!r}"
+        return f"{address.kind} {name!r} of entry {self.position}"
 
 
 class Past:
-    """What earlier runs have committed to. Calls are named by their `Slot.scope`."""
+    """What earlier runs have committed to. Calls are named by their `Slot.scope`. `running` has
+    the marks `source` and `code` of the present run."""
 
     def __init__(
-        self, entries: Sequence[JournalEntry], history: History, claim: ClaimedTask
+        self,
+        entries: Sequence[JournalEntry],
+        history: History,
+        claim: ClaimedTask,
+        running: tuple[str, str] = ("", ""),
     ) -> None:
         self.entries = entries
         self.calls = [(entry, *_call_of(entry, history)) for entry in entries]
-        self._history = history
+        self._history, self._claim, self._running = history, claim, running
         # Tokens and IDs are revisions, so a lower token marks an entry that a fork has copied.
         serial = claim.task_id.removeprefix("t")
         self._first_token = int(serial) if serial.isdigit() else 0
@@ -91,35 +126,70 @@ class Past:
         self.commitments: dict[str, int] = {}
         self.pending: set[str] = set()  # waits that have not ended
         self.decisions: dict[str, int] = {}  # waits that a signal has ended, oldest first
+        self._key_reads: set[str] = set()  # steps that have read their idempotency key
         self.last_wait = 0  # the position of the last wait that got a signal or is pending
         self._read_commitments()
         if claim.handover is not None:
             self._read_pending_waits(claim.handover)
         self.horizon = max(self.commitments.values(), default=0)
+        self.commitments_in_order = sorted(self.commitments.items(), key=lambda one: one[1])
         in_order = (at for call, at in self.commitments.items() if call not in self.inserted)
         self.finish_line = max(in_order, default=0)
 
-        self.source = ""
+        self.deployed = "", ""  # the marks that the next step without any would inherit
+        self._deploys: dict[str, tuple[str, str]] = {}  # of each call
         self.checkpoint = checkpoint_mark(claim.checkpoint)
-        self.facts = dict(self._read_facts())
+        self.facts = self._read_facts()
         self._open: dict[str, list[Fact]] = defaultdict(list)  # by scope, newest first
-        for call, fact in reversed(self.facts.items()):
-            if call not in self.off_path:
+        for fact in sorted(self.facts.values(), key=lambda one: -one.position):
+            if fact.is_open and fact.slot.address.kind is not Kind.WAIT:
                 self._open[fact.marks.scope].append(fact)
         self.has_skipped = False
-        self.skipped: list[Fact] = []  # oldest first
+        self.skipped: list[Fact] = []  # steps from before the checkpoint, oldest first
+        self._rest_of_round: list[Fact] = []
+
+    def is_edited(self, call: str) -> bool:
+        """Return whether other code has recorded a call."""
+        source, code = self._deploys.get(call, ("", ""))
+        return code != self._running[1] if code else source not in ("", self._running[0])
+
+    def is_marked(self, call: str) -> bool:
+        """Return whether a call was recorded with the marks that came after release 0.4.0."""
+        return bool(self._deploys.get(call, ("", ""))[1])
+
+    @cached_property
+    def checkpoints(self) -> set[str]:
+        """The marks of the checkpoints under which calls were recorded."""
+        addresses = (address for _, _, address, _ in self.calls if address is not None)
+        return {marks_in(one.hints.marks).checkpoint for one in addresses}
 
     def skip_to_checkpoint(self) -> None:
-        """Stop expecting the calls that the handler may skip, now that it knows its checkpoint."""
+        """Stop expecting the calls that the handler may skip, now that it knows its checkpoint:
+        those before it, and those that followed it in the round that saved it."""
         self.has_skipped = True
         kept = set(self.kept.values())
         paired = {pair["recorded"] for note in self.keeps for pair in note["pairs"]}
         for call, fact in self.facts.items():
-            if fact.marks.checkpoint == self.checkpoint or call in self.off_path:
+            if not fact.is_open or call in kept or fact.position in paired:
                 continue
-            if fact.is_open and call not in kept and fact.position not in paired:
-                fact.is_skipped = True
-                self.skipped.append(fact)
+            if fact.marks.checkpoint != self.checkpoint:
+                fact.is_excused = True
+                self.skipped += [] if fact.has_key or not fact.function else [fact]
+            elif AFTER_SAVE in fact.marks.flags or not fact.code:
+                if fact.role is Role.STEP or fact.is_optional:
+                    continue
+                if IN_LOOP in fact.marks.flags or not fact.code or fact.role is not Role.DECISION:
+                    fact.is_optional = True
+                    self._rest_of_round.append(fact)
+
+    def repeat_round(self) -> None:
+        """Expect the rest of a round again, because the handler has saved its checkpoint again."""
+        while self._rest_of_round:
+            self._rest_of_round.pop().is_optional = False
+
+    def ends_round(self, fact: Fact) -> bool:
+        """Return whether a resumed loop leaves out a commitment."""
+        return self.has_skipped and fact.is_optional and IN_LOOP in fact.marks.flags
 
     def open_facts(self, scope: str, until: float = math.inf) -> Iterator[Fact]:
         """Yield the facts on the path that no call has taken, oldest first."""
@@ -138,14 +208,14 @@ class Past:
         for scope, facts in self._open.items():
             for fact in facts:
                 for function in {"", fact.function}:
-                    index[scope, fact.slot.address.hints.branch, function].append(fact)
+                    index[scope, fact.hints.branch, function].append(fact)
         return index
 
     def take_off_path(self, calls: Sequence[str]) -> None:
         """Stop expecting these calls."""
         self.off_path.update(calls)
         for call in calls:
-            self.facts[call].is_off_path = True
+            self.facts[call].is_excused = True
 
     def _read_copied_signals(self, claim: ClaimedTask) -> None:
         """An unread signal that a fork has copied answered the steps before it in the source."""
@@ -189,6 +259,8 @@ class Past:
                 self.pending.add(call)
             elif note is not Note.DEADLINE:
                 self.pending.discard(call)
+            if Aside.KEY_READ.describes(entry):
+                self._key_reads.add(call)
             if call in self.commitments or is_commitment(entry, address, note):
                 self.commitments[call] = entry.number
             if entry.state is JournalState.WAITED:
@@ -199,6 +271,8 @@ class Past:
     def _read_pending_waits(self, left: Handover) -> None:
         if (found := address_in(left.wait_key)) is not None and _awaits_signal(found[0]):
             self.pending.add(self._history.slot(found[0]).scope)
+        elif left.wait_key and found is None and not left.wait_deadline_ms:  # a sleep has one
+            self.pending.add(f"{Kind.WAIT} {shortened(left.wait_key)}")
         elif (
             left.reason == _SUSPENDED
             and not (left.wait_key or self.pending)
@@ -223,31 +297,131 @@ class Past:
         is_sleeping = any(not (one.failure or history.outcome(one)) for one in timers)
         return not is_sleeping or any(history.signals.values())
 
-    def _read_facts(self) -> Iterator[tuple[str, Fact]]:
-        history = self._history
-        sources = {
-            entry.fencing_token: source
+    def _read_facts(self) -> dict[str, Fact]:
+        deploys = {
+            entry.fencing_token: (marks.source, marks.code)
             for entry, _, address, _ in self.calls
-            if address is not None and (source := marks_in(address.hints.marks).source)
+            if address and not address.named and (marks := marks_in(address.hints.marks)).source
         }
+        facts: dict[str, Fact] = {}
         for entry, call, address, note in self.calls:
-            self.source = sources.get(entry.fencing_token, self.source)
-            if address is None or note or address.kind is not Kind.STEP:
+            self.deployed = deploys.get(entry.fencing_token, self.deployed)
+            self._deploys.setdefault(call, self.deployed)
+            if note not in (Note.NONE, Note.PENDING):
                 continue
-            slot, hints = history.slot(address), address.hints
-            if slot.failure is None:
-                followed_failure = bool(hints.cleanup) or history.is_abandoned(entry.number)
-                fact = Fact(
-                    slot,
-                    entry,
-                    function_of(address),
-                    marks_in(hints.marks),
-                    self.source,
-                    is_commitment(entry, address, note),
-                    (followed_failure or (slot.dropped and _was_cancelled(history, slot)))
-                    and call not in self._on_path,
-                )
-                yield call, fact
+            if (slot := self._slot_of(entry, call, address)) is not None:
+                facts[call] = self._fact(call, slot, entry)
+        left = self._claim.handover
+        if left is not None and left.wait_key:  # the cluster keeps this wait outside the journal
+            key, hint = split_key(left.wait_key)
+            entry = JournalEntry(0, JournalState.TIMED_OUT, key, b"", 0, 0, 0, "", 0, hint=hint)
+            call, address, _ = _call_of(entry, self._history)
+            if call not in facts and (slot := self._slot_of(entry, call, address)) is not None:
+                facts[call] = self._fact(call, slot, entry)
+        return facts
+
+    def _slot_of(self, entry: JournalEntry, call: str, address: Address | None) -> Slot | None:
+        """Return the slot of an entry that a replay should reach, or else None."""
+        history, kind = self._history, Kind(call.partition(" ")[0])
+        if entry.state in _NO_CALLS or (address is None and entry.hint):
+            return None
+        if kind is Kind.WAIT and not self._is_decision(entry, call):
+            return None
+        if address is not None and not address.named:
+            slot = history.slot(address)
+            return slot if slot.failure is None or call in self._key_reads else None
+        key, identity = (
+            entry.stored_key if address is None else address.identity,
+            call[len(kind) + 1 :],
+        )
+        slot = Slot(Address(kind, True, identity, (1,), Hints()), key)
+        described = history.asides.get(Aside.CALL.key(slot))
+        text = entry.marks or (described.outcome.decode() if described else "")
+        hints = hints_in(text) if text or address is None else address.hints
+        slot.address = slot.address._replace(hints=hints)
+        # An entry without hints may belong to a finished step, inside which nothing is replayed.
+        return slot if hints.marks or kind is Kind.WAIT else None
+
+    def _is_decision(self, entry: JournalEntry, call: str) -> bool:
+        """Return whether the entry of a wait shows a decision that the handler has waited for."""
+        if call not in self.commitments or call in self._cancelled:
+            return False
+        signals = json.loads(entry.outcome) if entry.state is JournalState.STEP else [entry.signal]
+        is_own = is_decision(signals) and not _FOLLOW_UP.match(call)
+        return is_own and entry.stored_key not in self._history.returned
+
+    @cached_property
+    def _cancelled(self) -> set[str]:
+        return {call for _, call, _, note in self.calls if note is Note.CANCELLED}
+
+    @cached_property
+    def _answers(self) -> dict[str, JournalEntry]:
+        """The ends of the waits for approvals, by their signals."""
+        return {one.key: one for one in self.entries if one.state in WAITS and not one.hint}
+
+    def _fact(self, call: str, slot: Slot, entry: JournalEntry) -> Fact:
+        history, address = self._history, slot.address
+        marks = marks_in(address.hints.marks)
+        if marks.source:
+            self._deploys[call] = marks.source, marks.code
+        if entry.marks and not address.named:
+            ended = marks_in(hints_in(entry.marks).marks)
+            marks = marks._replace(flags=marks.flags + ended.flags, arguments=ended.arguments)
+        function = marks.function if address.named else function_of(address)
+        function = "" if address.kind is Kind.WAIT else function
+        role = role_of(address.kind, function, is_command=bool(entry.detail))
+        role = Role.EFFECT if call in self._key_reads else role
+        has_outcome = history.outcome(slot) is not None or entry.state is JournalState.EFFECT_DONE
+        position = entry.number or self.commitments[call]
+        is_retried = position < history.last_failed_attempt or (
+            0 < entry.attempt < self._claim.attempt - self._claim.lost_leases and bool(entry.number)
+        )
+        answer = self._answers.get(entry.signal) if function.startswith(APPROVAL) else None
+        is_copied = 0 < entry.fencing_token < self._first_token and role is not Role.STEP
+        binds_fork = _is_decision(entry) or (answer is not None and _is_decision(answer))
+        return Fact(
+            position=position,
+            role=role,
+            has_key=address.named,
+            is_paid=PAID in marks.flags,
+            is_edited=self.is_edited(call),
+            is_retried=is_retried,
+            is_optional=self._follows_failure(call, slot, position, role, is_retried),
+            is_excused=call in self.off_path or (is_copied and not binds_fork),
+            slot=slot,
+            entry=entry,
+            function=function,
+            marks=marks,
+            source=self._deploys.get(call, ("", ""))[0],
+            code=self._deploys.get(call, ("", ""))[1],
+            has_outcome=has_outcome,
+            is_refusal=answer is not None and not _is_granted(answer),
+        )
+
+    def _follows_failure(
+        self, call: str, slot: Slot, at: int, role: Role, is_retried: bool
+    ) -> bool:
+        """Return whether a call is on the path that a failure led to, which a retry may avoid."""
+        history, cleanup = self._history, bool(slot.address.hints.cleanup)
+        if call in self._on_path:
+            return False
+        if role is Role.STEP and not slot.address.named:
+            was_cancelled = slot.dropped and _was_cancelled(history, slot)
+            return cleanup or history.is_abandoned(at) or was_cancelled
+        return (cleanup and is_retried) or history.is_abandoned(at) or call in self._dropped
+
+    @cached_property
+    def _dropped(self) -> set[str]:
+        """The calls without an outcome whose failure or cancellation has ended an attempt."""
+        history = self._history
+        found = (one for one in history.slots.values() if one.dropped and not history.outcome(one))
+        return {one.scope for one in found}
+
+
+def _is_granted(answer: JournalEntry) -> bool:
+    with contextlib.suppress(ValueError, LookupError, TypeError):  # it has timed out
+        return bool(json.loads(answer.outcome)["approved"])
+    return False
 
 
 def _is_decision(entry: JournalEntry, state: JournalState = JournalState.WAITED) -> bool:
@@ -257,12 +431,12 @@ def _is_decision(entry: JournalEntry, state: JournalState = JournalState.WAITED)
 
 
 def _still_open(facts: list[Fact], until: float) -> Iterator[Fact]:
-    while facts and (facts[-1].is_off_path or not facts[-1].is_open):
+    while facts and not facts[-1].is_open:
         facts.pop()
     for fact in reversed(facts):
         if fact.position > until:
             return
-        if fact.is_open and not fact.is_off_path:
+        if fact.is_open:
             yield fact
 
 
@@ -275,6 +449,8 @@ def _was_cancelled(history: History, slot: Slot) -> bool:
 def _call_of(entry: JournalEntry, history: History) -> tuple[str, Address | None, Note]:
     """Return the call that an entry is about, with its address unless the entry has a plain key."""
     key = entry.stored_key
+    if Aside.KEY_READ.describes(entry):
+        key = entry.outcome.decode()
     if found := history.addresses[key] if key in history.addresses else address_in(key):
         return found[0].scope, *found
     state = entry.state
@@ -286,6 +462,8 @@ def is_commitment(entry: JournalEntry, address: Address | None, note: Note) -> b
     """Return whether an entry records a commitment. Only commands have a detail."""
     if entry.state in (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN):
         return False
+    if Aside.KEY_READ.describes(entry):
+        return True
     if entry.detail or entry.state in (*EFFECTS, JournalState.WAITED) or note is Note.PENDING:
         return True
     if address is None or address.named:

@@ -100,7 +100,7 @@ class Recorder:
             self._unconfirmed[item.state, item.key] = captured
         stored = captured.stored if item.state is JournalState.STEP else b""
         took_ms = min(_MAX_DURATION_MS, round((clock.now_s() - captured.started_s) * 1_000))
-        return JournalWrite(*item[:5], stored, max(1, took_ms))
+        return JournalWrite(*item[:5], stored, max(1, took_ms), item.marks)
 
     def written(self, item: JournalWrite, known: JournalEntry | None) -> None:
         """Note that the journal has an item, or else the entry `known`."""

@@ -305,9 +305,9 @@ class Capture:
     def _steps_of(self, serial: int) -> list[tuple[Any, ...]]:
         return [
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal)
-            + (e.detail, e.input, e.duration_ms, e.marks)[
-                : 4 if e.marks else 3 if e.input else 1 if e.detail else 0
-            ]
+            + ((e.detail,) if e.detail or e.input or e.marks else ())
+            + ((e.input, e.duration_ms) if e.input or e.marks else ())
+            + ((e.marks,) if e.marks else ())
             for e in self._journal.entries.of(serial)
         ]
 

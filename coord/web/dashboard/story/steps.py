@@ -23,6 +23,7 @@ _CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
 _BOOKKEEPING: Final = re.compile(
     r"child (t\d+(-[0-9a-f]{32})?|[0-9a-f]{24,}) [a-z]+ \d+"
     r"|(child \S+|agent_run|begin_graph):[\w-]{8,}(#\d+)?"
+    r"|about (step|effect|wait) .*: [a-z ]+ \d+"
     r"|needs_approval:.*@[0-9a-f]{12}|\$reply:\d+:arrived|board\..* look \d+"
 )
 # By the first field of an entry's hint. Entries with any other note are only for a replay.

@@ -1,0 +1,71 @@
+"""Whether the code can still reach a recorded call, judging by the names that lie ahead of it."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from types import FrameType
+
+from agentnode.replay import flow
+from agentnode.replay.branches import THREAD, Branches
+from agentnode.replay.calls import Kind, wait_words
+from agentnode.replay.changes.comparison import Visit
+from agentnode.replay.changes.past import APPROVAL, CHILD, Fact
+from agentnode.replay.changes.verifier import Role
+from agentnode.replay.hints import takes_another_path
+from agentnode.replay.marks import UNNAMED
+from agentnode.replay.program import Program
+
+
+class Outlook:
+    """The view from one new call. Use it in that call's own task, while the call is open."""
+
+    def __init__(self, program: Program | None, branches: Branches, visit: Visit) -> None:
+        self._program, self._branches, self._visit = program, branches, visit
+
+    @cached_property
+    def is_in_loop(self) -> bool:
+        return flow.is_in_loop(self._stack)
+
+    @property
+    def is_in_saving_loop(self) -> bool:
+        return flow.is_in_saving_loop(self._program, self._stack)
+
+    def is_gone(self, fact: Fact) -> bool:
+        """Return whether the run has probably left a record behind for good."""
+        visit, program, ahead = self._visit, self._program, self._ahead
+        if program is not None and ahead is not None and fact.hints.branch != THREAD:
+            is_named = bool(fact.code) and UNNAMED not in fact.marks.flags
+            for number, words in enumerate(_words_of(fact)):
+                was_there = (is_named and not number) or not program.whole.names.isdisjoint(words)
+                if was_there and ahead.isdisjoint(words):
+                    return True
+        if fact.role is not Role.DECISION or not (ahead is None or self.is_in_loop):
+            return False
+        # Every name of a loop lies ahead, so a decision gets the benefit of the doubt.
+        is_bypassed = takes_another_path(fact.hints.site, visit.origin.site)
+        return fact.is_refusal or (is_bypassed and (fact.is_edited or visit.commits))
+
+    def has_key_ahead(self, fact: Fact) -> bool:
+        """Return whether the code still spells out the key of a record."""
+        return fact.has_key and fact.slot.key in (self._ahead or ())
+
+    @cached_property
+    def _stack(self) -> list[FrameType]:
+        return flow.stack_of(self._branches, self._visit.thread)
+
+    @cached_property
+    def _ahead(self) -> set[str] | None:
+        program = self._program
+        return None if program is None else flow.names_ahead(program, self._branches, self._stack)
+
+
+def _words_of(fact: Fact) -> list[tuple[str, ...]]:
+    """Return groups of names, of which the code needs one each to make a call. The flag UNNAMED is
+    about the first group."""
+    address = fact.slot.address
+    if address.kind is Kind.WAIT:
+        signals = (fact.entry.signal,) if address.named else tuple(address.identity.split("|"))
+        return [wait_words(signals), signals]
+    if fact.function.startswith(APPROVAL):
+        return [("approve",), (fact.function.removeprefix(APPROVAL),)]
+    return [(fact.function.removeprefix(CHILD),)]

@@ -1,0 +1,156 @@
+"""How a call relates to a record that it does not match exactly: the facts that the verifier needs
+to accept a match, or to judge a call with other arguments."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cached_property
+
+from agentnode.replay.arguments import TARGET_CHARS, inner_function
+from agentnode.replay.calls import Kind
+from agentnode.replay.changes import parking, verifier
+from agentnode.replay.changes.comparison import Comparison, Visit
+from agentnode.replay.changes.outlook import Outlook
+from agentnode.replay.changes.parking import Change
+from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.verifier import Likeness, Match, Role, Verdict
+from agentnode.replay.hints import Hints, is_same_lambda
+from agentnode.replay.history import History
+from agentnode.replay.marks import marks_in
+from agentnode.replay.program import Program
+from agentnode.replay.slots import Slot
+
+
+class Readings:
+    """The readings of one run."""
+
+    def __init__(
+        self, past: Past, comparison: Comparison, history: History, program: Program | None
+    ) -> None:
+        self._past, self._comparison, self._history = past, comparison, history
+        self._bodies = set() if program is None else program.whole.behaviors
+        self._has_diverged = False  # a step that had succeeded has run again with another outcome
+        self._by_order: dict[tuple[str, ...], Fact] = {}  # the last one taken, by `_equal_calls`
+
+    # ---- invariant 3
+
+    def may_answer(self, slot: Slot, own: Hints) -> bool:
+        """Return whether a call with these hints may have what a slot has recorded."""
+        recorded, past = slot.address.hints, self._past
+        if recorded == own or not (slot.failure or self._history.outcome(slot)):
+            return True
+        old, new = marks_in(recorded.marks), marks_in(own.marks)
+        is_only_edit = recorded.function not in self._bodies
+        return verifier.may_answer(
+            Match(
+                may_differ=past.is_edited(slot.scope) or self._has_diverged,
+                has_same_values=old.values == new.values or not past.is_marked(slot.scope),
+                has_same_body=recorded.function == own.function or not past.is_marked(slot.scope),
+                is_only_edit=is_only_edit
+                and (not old.place or is_same_lambda(old.place, new.place)),
+            )
+        )
+
+    def ran(self, visit: Visit, outcome: bytes) -> None:
+        """Note the outcome of a new step."""
+        if visit.function and not self._has_diverged:
+            branches = (visit.origin.branch,)
+            earlier = self._past.open_facts_of(visit.scope, branches, visit.function, math.inf)
+            is_same = self._comparison.is_same_code
+            outcomes = {one.entry.outcome for one in earlier if is_same(one, visit)}
+            self._has_diverged = bool(outcomes) and outcome not in outcomes
+
+    def took(self, visit: Visit, fact: Fact) -> list[Fact]:
+        """Note that a call has taken a record. In edited code, only their order pairs equal calls.
+        Return the records of the other lines that made this call, which it may stand for."""
+        if not fact.is_edited or fact.has_key or fact.hints.site == visit.origin.site:
+            return []
+        is_first = _equal_calls(fact.slot) not in self._by_order
+        self._by_order[_equal_calls(fact.slot)] = fact
+        if not is_first or not fact.function or fact.position > self._past.horizon:
+            return []
+        missed = self._comparison.missed(visit, function=fact.function)
+        equal = (one for one in missed if _equal_calls(one.slot) == _equal_calls(fact.slot))
+        return [one for one in equal if one.hints.site != fact.hints.site]
+
+    def taken_by_equal(self, visit: Visit) -> Fact | None:
+        """Return a record before the horizon that an equal call has taken by its order."""
+        fact = self._by_order.get(_equal_calls(visit.slot))
+        is_near = fact is not None and visit.passed < fact.position < self._past.horizon
+        return fact if is_near and fact and self._comparison.is_own(fact, visit) else None
+
+    # ---- calls with other arguments
+
+    def rivals(self, visit: Visit, until: float, outlook: Outlook) -> list[Fact]:
+        """Return the unreached records of a call's function that it may be meant to repeat."""
+
+        def is_related(fact: Fact) -> bool:
+            return self.verdict(visit, fact, outlook) is not Verdict.UNRELATED
+
+        return self._comparison.rivals(visit, until, is_related)
+
+    def verdict(self, visit: Visit, fact: Fact, outlook: Outlook) -> Verdict:
+        """See `verifier.verdict`."""
+        own, recorded = visit.call.target, fact.marks.values
+        is_command = fact.role in (Role.SEND, Role.WRITE) and bool(recorded)
+        is_same_target = not is_command or own[:TARGET_CHARS] == recorded[:TARGET_CHARS]
+        if visit.commits and (
+            outlook.has_key_ahead(fact) or (visit.is_allowed and fact.is_optional)
+        ):
+            return Verdict.UNRELATED  # invariant 1 judges an inserted commitment
+        if visit.call.named and not (fact.is_edited or fact.is_paid):
+            return Verdict.UNRELATED
+        if not (is_same_target or fact.has_key) and not outlook.is_in_loop and fact.is_edited:
+            return Verdict.UNRELATED
+        is_same_place = self._comparison.is_same_code(fact, visit)
+        likeness = Likeness(
+            is_same_place=is_same_place,
+            is_same_target=is_same_target,
+            is_last_write=self._last_writes.get(recorded[:TARGET_CHARS], fact) is fact,
+            may_be_next_round=fact.role is Role.SEND and own != recorded and outlook.is_in_loop,
+        )
+        if self._comparison.is_redeployed(fact, visit) and not fact.is_edited:
+            fact = replace(fact, is_edited=True)
+        found = verifier.verdict(fact, likeness)
+        is_elsewhere = found is Verdict.UNRELATED and fact.role is Role.STEP and not fact.has_key
+        return Verdict.PARK if is_elsewhere and outlook.is_gone(fact) else found
+
+    @cached_property
+    def _last_writes(self) -> dict[str, Fact]:
+        facts = sorted(self._past.facts.values(), key=lambda one: one.position)
+        writes = (one for one in facts if one.function.startswith("board.") and one.marks.values)
+        return {one.marks.values[:TARGET_CHARS]: one for one in writes if not one.is_excused}
+
+    def describe(self, visit: Visit, blocking: Sequence[Fact], outlook: Outlook) -> Change:
+        """Return the change for a new call that these records block."""
+        gone = [one for one in blocking if outlook.is_gone(one)]
+        function = inner_function(visit.call.function)
+        called = getattr(getattr(function, "__code__", None), "co_names", ())
+        own = visit.slot.hints or visit.slot.address.hints
+        is_effect = visit.role in (Role.STEP, Role.EFFECT)
+        alike = [
+            one
+            for one in blocking
+            if (one.role is visit.role or (is_effect and one.role in (Role.STEP, Role.EFFECT)))
+            and self._comparison.is_own(one, visit)
+            and not outlook.has_key_ahead(one)
+        ]
+        for is_likely in (
+            lambda one: one.role is Role.DECISION and visit.call.kind is Kind.WAIT,
+            lambda one: is_effect and one.function in (visit.function, *called),
+            lambda one: is_effect and one in gone and one.hints.function == own.function,
+            visit.has_arguments_of,
+            lambda one: visit.commits and one in gone,
+        ):
+            if found := [one for one in alike if is_likely(one)]:
+                likely = self._comparison.counterparts(visit, found) or found
+                return parking.unreached(visit, blocking, likely[0])
+        decision = next((one for one in gone if one.role is Role.DECISION), None)
+        return parking.unreached(visit, blocking, decision)
+
+
+def _equal_calls(slot: Slot) -> tuple[str, ...]:
+    address = slot.address
+    return address.kind, address.identity, address.hints.function, address.hints.state
