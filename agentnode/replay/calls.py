@@ -28,7 +28,7 @@ from agentnode.replay.identities import (
     unless_generated,
     without_defaults,
 )
-from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
+from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type, round_trip
 from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.client.serializer.plain import plain_json
 
@@ -90,12 +90,11 @@ class Call(NamedTuple):
         return encode_outcome(value, self.returns, self.identity)
 
     def round_trip(self, value: object) -> tuple[bytes, Any]:
-        """Return an outcome as it is stored, and as every run will see it."""
+        """Return an outcome as it is stored, and as every run will see it, or `MISMATCH`."""
         kind = type(value)
         if kind in (str, int, bool) and (self.returns is Any or self.returns is kind):
             return encode(value, repr(self.identity), plain_json), value
-        outcome = self.encode(value)
-        return outcome, self.decode(outcome)
+        return round_trip(self, value)
 
     def decode(self, data: bytes) -> Any:
         """Return a stored outcome as the declared type. Raises PermanentError if it does not

@@ -32,6 +32,7 @@ from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.matching import Request
 from agentnode.replay.order import Turn
+from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Note, Recorded, Slot
@@ -307,7 +308,7 @@ class DurableCall:
                 raise
             if known is None and not self._call.named and run.order.is_free:
                 self._outcome = outcome  # no other call can refer to it, or come before it
-                return value
+                return self._call.decode(outcome) if value is MISMATCH else value
             written = run.journal.place(item, known)
             self._succeeded(written)
             self._turn = Turn()
@@ -374,7 +375,7 @@ class DurableCall:
         else:
             items = effects.ending(announced, self._slot, self._outcome)
             await self._submit_outcome([*changes, *items], self._succeeded).wait()
-        return value
+        return self._call.decode(self._outcome) if value is MISMATCH else value
 
     async def _ended_earlier(self, outcome: bytes) -> Any:
         """Return an outcome that the history did not have, and give it a position."""

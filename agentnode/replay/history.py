@@ -25,6 +25,7 @@ from coord.client.journal_types import (
 PATH_KEY: Final = f"path{HINT_MARK}path;"
 KEY_READ: Final = f"idempotency key read{HINT_MARK}keyed;"
 CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribute
+GENERATED_KEY: Final = f"generated defaults{HINT_MARK}generated;"
 PATCH_HINT: Final = "patched;"
 # An *aside* says more about one call. It has the hint of a recorded fetch, so that it does not
 # count toward the limits of the journal, which programs of earlier releases may have exhausted.
@@ -113,6 +114,7 @@ class History:
         self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
         self.observed_sizes: list[int] = []  # see `agentnode.replay.inputs.observed`
         self.asides: dict[str, JournalEntry] = {}  # by their keys
+        self.generated: dict[str, bytes] = {}  # see `agentnode.replay.generated`
         self.patches: dict[str, bool] = {}
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
@@ -134,6 +136,9 @@ class History:
                 continue
             if entry.stored_key.endswith(_INHERITED):
                 self.inherited[entry.key.split(" ")[1]] = entry.outcome
+                continue
+            if entry.stored_key.startswith(GENERATED_KEY):
+                self.generated[entry.stored_key] = entry.outcome
                 continue
             last_success = self.last_success
             self.learn(entry)

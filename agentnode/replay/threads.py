@@ -18,6 +18,7 @@ from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import is_without_journal
+from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Slot
@@ -190,7 +191,7 @@ class BlockingCall:
             self._on_loop(effects.finish_in_ledger(announced.intent, outcome))
         else:
             self._record(*self._changes(), *effects.ending(announced, self._slot, outcome))
-        return outcome, value
+        return outcome, self._call.decode(outcome) if value is MISMATCH else value
 
     def _act(self, announced: Announced) -> Any:
         run = self._run
