@@ -40,10 +40,18 @@ from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServ
 from agentnode.handler.current import set_current_context
 from agentnode.handler.messages import settle_messages
 from agentnode.handler.parenthood import as_parent
-from agentnode.handler.registry import Handler, MailboxHandler, PutSchedule, Registry, Subscriber
+from agentnode.handler.registry import (
+    Arguments,
+    Handler,
+    MailboxHandler,
+    PutSchedule,
+    Registry,
+    Subscriber,
+)
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
 from agentnode.replay.branches import HANDLER_THREAD
+from agentnode.replay.generated import read_stably, read_stably_blocking
 from agentnode.replay.inputs.recorder import INPUTS_LEVEL
 from agentnode.replay.run import Run
 from agentnode.runners.fingerprint import fingerprint_of
@@ -210,8 +218,12 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
             around = AroundAttempt(handler.middleware, handler.name, context)
             await around.enter()
         given = await _input(handler, run)
+        if getattr(handler.form, "has_factories", True):
+            args, kwargs = await read_stably(run, *_reading(handler, given, context))
+        else:
+            args, kwargs = handler._arguments(given, context)
         with as_parent(held, services):
-            work = handler.call(given, context)
+            work = handler.function(*args, **kwargs)
             run.watch(work, own_task.cancel)
             outcome = _done(handler, context, await work)
     except BaseException as error:
@@ -246,6 +258,15 @@ async def _input(handler: Handler, run: Run) -> Input:
     return await handler.form.gathered(parts) if parts else payload_of(held.claim)
 
 
+def _reading(
+    handler: Handler, given: Input, context: BaseContext
+) -> tuple[str, bytes, Callable[[], Arguments]]:
+    """Return the arguments for `read_stably`. The parts of a workflow's input need no digest,
+    because only a task with a payload can be forked with another one."""
+    data = given.data if isinstance(given, Payload) else given if isinstance(given, bytes) else b""
+    return "payload", data, partial(handler._arguments, given, context)
+
+
 def _done(handler: Handler, context: BaseContext, result: object) -> Done:
     given = result.releases if isinstance(result, Result) else ()
     locks = [one if isinstance(one, LockGrant) else one.inner for one in given]
@@ -275,8 +296,13 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
             if handler.middleware:
                 around = AroundAttempt(handler.middleware, handler.name, context)
                 blocking(around.enter())
+            if getattr(handler.form, "has_factories", True):
+                reading = _reading(handler, given, context)
+                args, kwargs = read_stably_blocking(run, *reading, context._on_loop)
+            else:
+                args, kwargs = handler._arguments(given, context)
             with as_parent(held, services):
-                outcome = _done(handler, context, handler.call(given, context))
+                outcome = _done(handler, context, handler.function(*args, **kwargs))
         except BaseException as error:
             run.escaped(error)
             outcome = _outcome_of(error, handler, held)
