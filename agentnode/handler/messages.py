@@ -43,6 +43,7 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commands import command_of, perform, perform_blocking
 from agentnode.replay.events import WaitOptions
+from agentnode.replay.generated import read_stably
 from agentnode.replay.run import Run, Send
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.threads import OnLoop
@@ -161,7 +162,11 @@ class Messages:
             entries = await collect(self._run, self._origin, signal, burst, options, is_valid)
             if entries is None:
                 raise WaitTimeoutError(f"no message arrived in mailbox {name!r} in time")
-            return [self._message_in(name, returns, one) for one in entries]
+            read = partial(self._message_in, name, returns)
+            return [
+                await read_stably(self._run, one.stored_key, one.outcome, partial(read, one))
+                for one in entries
+            ]
 
         batch = await receive() if self._on_loop is None else self._on_loop(receive())
         return batch or [await self.receive_message(name, returns, options)]

@@ -12,6 +12,7 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import Event, WaitOptions, event_of
+from agentnode.replay.generated import read_stably
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 
@@ -62,7 +63,7 @@ async def next_outcome(
             continue
         run.observed.add(entry.stored_key)
         try:
-            return read(entry)
+            return await read_stably(run, entry.stored_key, entry.outcome, partial(read, entry))
         except PermanentError as error:
             refusal = refusal_of(_refuse, [error])
         why = await DurableCall(run, refusal, origin).step()
