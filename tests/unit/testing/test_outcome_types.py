@@ -1,0 +1,143 @@
+"""What a step or an effect returns when its value and its annotation disagree."""
+
+import asyncio
+from datetime import date
+from decimal import Decimal
+from typing import Any, Literal
+from uuid import UUID, uuid4
+
+import pytest
+from pydantic import BaseModel, Field
+
+from agentnode import TaskFailedError
+from agentnode.base.task_warnings import warn_once_per_process
+from tests.support.deploys import Deploys
+
+
+class Reply(BaseModel):
+    text: str
+
+
+class Cited(Reply):
+    source: bytes
+
+
+class Ticket(BaseModel):
+    id: UUID = Field(default_factory=uuid4)
+
+
+@pytest.fixture
+async def app(cluster):
+    warn_once_per_process.cache_clear()
+    return Deploys(cluster)
+
+
+def paid(app, value, returns=Any):
+    def ask():
+        app.calls.append("paid")
+        return value
+
+    ask.__annotations__["return"] = returns
+    return ask
+
+
+async def step(ctx, ask, seen):
+    seen.append(await ctx.step(ask))
+
+
+async def branch(ctx, ask, seen):
+    seen.append((await asyncio.gather(ctx.step(ask, key="ask"), ctx.sleep(1)))[0])
+
+
+async def effect(ctx, ask, seen):
+    seen.append(await ctx.once(ask, key="ask"))
+
+
+def blocking_step(ctx, ask, seen):
+    seen.append(ctx.step(ask))
+
+
+def blocking_effect(ctx, ask, seen):
+    seen.append(ctx.once(ask, key="ask"))
+
+
+async def twice(ctx, ask, seen):
+    seen.append(await ctx.step(ask))
+    await ctx.sleep(20_000)
+
+
+CITED = Cited(text="a", source=b"\xff")
+MISMATCHES = [
+    ("eos", Literal["stop"], Literal["stop", "eos"]),
+    (CITED, Reply, Cited),
+    (CITED, Any, Cited),
+    (date(2030, 1, 2), str | date, date),
+    ({"a": 1}, Reply, Any),
+]
+
+
+@pytest.mark.parametrize(
+    ("body", "value", "wrong", "right"),
+    [(step, *one) for one in MISMATCHES]
+    + [(one, *MISMATCHES[1]) for one in (branch, effect, blocking_step, blocking_effect)],
+)
+async def test_a_mismatch_is_recorded_and_a_fix_does_not_pay_again(app, body, value, wrong, right):
+    seen = []
+    await app.deploy(body, paid(app, value, wrong), seen)
+    for returns in wrong, right:
+        with pytest.raises(TaskFailedError, match=r"its return annotation.*outcome is recorded"):
+            await app.result()
+        await app.deploy(body, paid(app, value, returns), seen)
+        await app.tasks.retry(app.task.task_id)
+    await app.result()
+    assert (seen, app.calls) == ([value], ["paid"])
+
+
+async def test_a_new_key_runs_a_step_with_a_wrong_value_again(app):
+    seen = []
+    await app.deploy(step, paid(app, None, Reply), seen)
+    await app.deploy(branch, paid(app, {"text": "a"}, Reply), seen)
+    await app.tasks.retry(app.task.task_id)
+    await app.result()
+    assert seen == [Reply(text="a")]
+
+
+async def test_an_iterator_that_does_not_match_is_recorded_whole(app):
+    seen = []
+    await app.deploy(step, paid(app, iter("ab"), list[int]), seen)
+    await app.deploy(step, paid(app, [], list[str]), seen)
+    await app.tasks.retry(app.task.task_id)
+    await app.result()
+    assert seen == [["a", "b"]]
+
+
+async def test_defaults_that_the_annotation_generates_are_part_of_the_outcome(app):
+    seen = []
+    await app.deploy(twice, paid(app, [{}, {}], list[Ticket]), seen)
+    await app.result()
+    assert seen[0] == seen[1]
+    assert len({one.id for one in seen[0]}) == 2
+
+
+@pytest.mark.parametrize(
+    ("value", "returns", "result", "warning"),
+    [
+        (Decimal("1.10"), Any, "1.10", "a value of type Decimal in its outcome becomes a string"),
+        ({"a": [(date(2030, 1, 2),)]}, Any, {"a": [["2030-01-02"]]}, "a value of type date"),
+        ([{1: "a"}], Any, [{"1": "a"}], "keys of type int in its outcome become strings"),
+        ({1: Decimal(2)}, dict[int, Decimal], {1: Decimal(2)}, ""),
+        ({"a": (1, "b"), "c": Reply(text="d")}, Any, {"a": [1, "b"], "c": {"text": "d"}}, ""),
+    ],
+)
+async def test_a_value_that_becomes_a_string_warns_once(
+    app, caplog, value, returns, result, warning
+):
+    async def body(ctx):
+        for key in "ab":
+            assert await ctx.step(paid(app, value, returns), key=key) == result
+
+    await app.deploy(body)
+    await app.result()
+    warnings = [one for one in caplog.messages if "'ask' has no return annotation" in one]
+    assert len(warnings) == bool(warning)
+    assert all(warning in one and "Annotate its return type" in one for one in warnings)
