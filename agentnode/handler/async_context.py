@@ -34,10 +34,10 @@ from agentnode.replay import signals as waiting
 from agentnode.replay.batches import burst_of
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import effect_of, step_of
-from agentnode.replay.coroutines import DurableCall, returns_coroutine
+from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.patches import patched
-from agentnode.replay.unawaited import ApprovalCoroutine
+from agentnode.replay.unawaited import ApprovalCoroutine, returns_coroutine
 from coord.client import Client, Published
 from coord.client.shielding import shielded
 

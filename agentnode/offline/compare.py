@@ -16,7 +16,7 @@ from agentnode.offline.leftovers import not_replayed
 from agentnode.offline.preview import no_handler
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.dry_run import DryRun, Made
-from agentnode.replay.changes.past import function_of
+from agentnode.replay.changes.facts import function_of
 from agentnode.replay.slots import address_in
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs

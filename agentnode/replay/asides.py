@@ -9,6 +9,7 @@ from types import FunctionType, MethodType
 from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.errors import PermanentError
 from agentnode.replay.arguments import (
     captured_values,
     given_values,
@@ -22,6 +23,7 @@ from agentnode.replay.history import KEY_READ, Aside, History
 from agentnode.replay.marks import hints_text
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.mutations import IMMUTABLE, Containers
+from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Slot
@@ -122,6 +124,22 @@ def recorded_changes(
         return None
     given = Given(run, call)
     return lambda: given.replay(found.outcome)
+
+
+def unread_value(run: Run, call: Call, slot: Slot) -> Any:
+    """Return what a step returned before its annotation was corrected, or else `MISMATCH`."""
+    found = run.history.asides.get(Aside.UNREAD.key(slot))
+    try:
+        return MISMATCH if found is None else call.decode(found.outcome)
+    except PermanentError:
+        return MISMATCH
+
+
+async def keep_unread(run: Run, slot: Slot, outcome: bytes, changes: Sequence[object]) -> None:
+    """Record a value that does not match the step's annotation, because it may have been paid for.
+    It is not the step's outcome, so a retry that still cannot read it runs the step again."""
+    if not changes and run.held.claim.feature_level >= WAITS_LEVEL:
+        await run.journal.write_in_order(Aside.UNREAD.item(slot, outcome))
 
 
 def _attributes_of(owner: Any) -> list[object]:

@@ -9,9 +9,8 @@ import asyncio
 import contextlib
 import inspect
 import json
-import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import (
@@ -22,7 +21,14 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from agentnode.replay import timeouts
-from agentnode.replay.asides import Given, description_of, given_to, recorded_changes
+from agentnode.replay.asides import (
+    Given,
+    description_of,
+    given_to,
+    keep_unread,
+    recorded_changes,
+    unread_value,
+)
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.changes.comparison import Visit
@@ -41,20 +47,8 @@ from coord.client.shielding import shielded
 
 _PATIENCE_S: Final = 1.0  # for a recorded cancellation, on top of the time that it took before
 
-_F = TypeVar("_F", bound=Callable[..., Any])
-
 Prepare = Callable[[], Awaitable[object]]
 """A part of a call that is not recorded. Its exception is that of the call."""
-
-
-def returns_coroutine(function: _F) -> _F:
-    """Mark a plain function as a coroutine function, for `inspect` and for mocks of it."""
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(function)
-    # Python 3.11 only reports this flag. Whether a call runs the body depends on the bytecode.
-    code = function.__code__
-    function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
-    return function
 
 
 class DurableCall:
@@ -288,14 +282,18 @@ class DurableCall:
         inputs = self._run.journal.inputs
         self._input = inputs.capture(self._call)
         self._given = given_to(self._run, self._call)
+        run, slot = self._run, self._slot
+        value = unread_value(run, self._call, slot) if run.history.asides else MISMATCH
         try:
-            value = await self._invoke()
+            value = await self._invoke() if value is MISMATCH else value
         except BaseException as error:
             await self._failed(error)
             raise
         changes = self._given.changes(self._slot) if self._given else ()
         outcome, value = self._call.round_trip(value)
-        run, slot = self._run, self._slot
+        if value is MISMATCH:
+            await keep_unread(run, slot, outcome, changes)
+            return self._call.decode(outcome)  # this raises the error
         marks = run.marker.entry_marks(self._call, slot) if slot.hints or slot.is_paid else ""
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
         item = inputs.attach(item, self._input)
@@ -308,7 +306,7 @@ class DurableCall:
                 raise
             if known is None and not self._call.named and run.order.is_free:
                 self._outcome = outcome  # no other call can refer to it, or come before it
-                return self._call.decode(outcome) if value is MISMATCH else value
+                return value
             written = run.journal.place(item, known)
             self._succeeded(written)
             self._turn = Turn()
@@ -405,7 +403,7 @@ class DurableCall:
         try:
             return await shielded(begun)
         except asyncio.CancelledError:
-            await _despite_cancellation(start(_withdraw(effects.abandon, begun)))
+            await effects.withdraw(begun)
             raise
 
     async def _act(self, announced: Announced) -> Any:
@@ -599,18 +597,3 @@ class DurableCall:
             run.history.reclaim_signal(slot)
         # The call keeps its place in the order, so it does not wait for this write.
         run.journal.submit([run.dropping([entry.stored_key], attempt_failed=False)], lambda _: None)
-
-
-async def _withdraw(
-    abandon: Callable[[Announced], Awaitable[None]], begun: Awaitable[bytes | Announced]
-) -> None:
-    with contextlib.suppress(Exception):  # the caller reports its cancellation in any case
-        announced = await begun
-        if isinstance(announced, Announced):
-            await abandon(announced)
-
-
-async def _despite_cancellation(task: asyncio.Task[None]) -> None:
-    while not task.done():
-        with contextlib.suppress(asyncio.CancelledError):
-            await asyncio.wait({task})

@@ -6,6 +6,7 @@ caller gets an error that says so."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 from collections.abc import Awaitable, Callable
@@ -130,6 +131,19 @@ class Effects:
             return
         await self._write(JournalWrite(JournalState.EFFECT_NOT_DONE, announced.call.identity))
         self._allowed.discard(announced.call.identity)
+
+    async def withdraw(self, begun: Awaitable[bytes | Announced]) -> None:
+        """Abandon an announcement that is under way, however often the caller is cancelled."""
+
+        async def abandon() -> None:
+            with contextlib.suppress(Exception):  # the caller reports its cancellation in any case
+                if isinstance(announced := await begun, Announced):
+                    await self.abandon(announced)
+
+        task = self._journal.start(abandon())
+        while not task.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.wait({task})
 
     def _is_unused(self, entry: JournalEntry) -> bool:
         is_own = entry.fencing_token == self._claim.fencing_token

@@ -14,7 +14,7 @@ import pydantic
 import pydantic_core
 
 from agentnode.base.outcome import text_of
-from agentnode.errors import StepFailedError
+from agentnode.errors import ReplayError, StepFailedError
 from agentnode.replay import inert
 from agentnode.replay.snapshots import (
     Lost,
@@ -190,3 +190,21 @@ def chain_of(error: BaseException) -> Iterator[BaseException]:
             todo += [one.__cause__, one.__context__]
             if isinstance(one, BaseExceptionGroup):
                 todo += one.exceptions
+
+
+def lost_type(error: BaseException | None) -> ReplayError | None:
+    """Return the error for an exception that has escaped because its class was not rebuilt."""
+    if not isinstance(error, StepFailedError) or error.has_its_type:
+        return None
+    return ReplayError(
+        f"the handler caught a {error.type_name} before, but that class cannot be rebuilt on"
+        f" replay ({error}). Catch StepFailedError as well, or handle the error inside the step"
+    )
+
+
+def lost_value(what: str) -> ReplayError:
+    """Return the error for a part of an exception that the handler uses, but the journal lacks."""
+    return ReplayError(
+        f"{what} is not plain data, so it was not recorded. Handle the exception inside the step,"
+        " and return or raise what the handler needs"
+    )

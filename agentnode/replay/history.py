@@ -50,6 +50,7 @@ class Aside(StrEnum):
 
     CALL = "call"  # the hints of a wait or message with a key, whose entry the cluster writes
     KEY_READ = "key read"  # the address of a step that has read its idempotency key
+    UNREAD = "unread"  # the value of a step, which did not match its annotation
     CHANGES = "changes"  # see `agentnode.replay.mutations`
 
     def key(self, slot: Slot, token: int = 0) -> str:
@@ -182,6 +183,10 @@ class History:
             if state is not JournalState.TIMED_OUT:
                 self.last_success = entry.number
 
+    def has_calls(self) -> bool:
+        """Return whether earlier runs have recorded anything about a call."""
+        return bool(self.slots or self.outcomes or self.unfinished_effects or self.asides)
+
     def slot(self, address: Address) -> Slot:
         """Return the slot with this address. It is created if the journal has none."""
         found = self.slots.get(address)
@@ -201,6 +206,11 @@ class History:
         if record is None:
             return ""
         return summary_of(json.loads(record))[:_MAX_RAISED_CHARS]
+
+    def dropped_calls(self) -> set[str]:
+        """Return the calls without an outcome whose failure or cancellation has ended an attempt."""
+        found = (one for one in self.slots.values() if one.dropped and not self.outcome(one))
+        return {one.scope for one in found}
 
     def is_abandoned(self, position: int) -> bool:
         """Return whether an entry was made between a dropped failure and the end of its attempt. A

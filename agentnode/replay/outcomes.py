@@ -146,9 +146,8 @@ def _read_mismatch(data: bytes, returns: Any, name: str) -> Any:
         except ValueError as error:
             problem = text_of(error)
     raise PermanentError(
-        f"the outcome of {name!r} does not match its return annotation: {problem}. The outcome is"
-        " recorded, so correct the annotation and retry the task. If the value itself is wrong,"
-        " give the call a new key= to run it again"
+        f"the outcome of {name!r} does not match its return annotation: {problem}. The value is"
+        " recorded, so a retry with a corrected annotation uses it"
     )
 
 

@@ -7,12 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container
 from types import FunctionType, MethodType
+from typing import Final
 
 from agentnode.errors import ReplayError
 from agentnode.replay.arguments import captured_values, given_values, inner_function, plain_text
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.hints import code_of, digest
 from agentnode.replay.slots import shortened
+
+_ANONYMOUS: Final = "?"  # begins the digest of a lambda without values, which may be any call
 
 
 class ReusedKeys:
@@ -28,7 +31,10 @@ class ReusedKeys:
         """Return a call, with a key of its own if another step has used its key. Raises ReplayError
         for any other kind of call, because either guess could act twice or not at all."""
         own, at = self._digest(call), (call.kind, call.identity)
-        if own not in self._answered.get(at, (own,)):
+        is_other = own not in self._answered.get(at, (own,))
+        if is_other and own.startswith(_ANONYMOUS):
+            self._warn("key", f"{call} does not run, because another call has already used its key")
+        elif is_other:
             if call.kind is not Kind.STEP or call.target:
                 raise ReplayError(
                     f"the key of {call} already belongs to a call with another function or other"
@@ -57,10 +63,9 @@ class ReusedKeys:
         values = [getattr(function, "__self__", None) if is_python else None]
         values += *given_values(call).values(), *captured_values(function, self._shared).values()
         texts = [call.target, *map(plain_text, values)]
-        is_anonymous = name_of(function) == "<lambda>"
-        return digest(
-            f"{body if is_anonymous else name_of(function)}{sorted(call.kwargs)}{texts}", 12
-        )
+        name = name_of(function)
+        found = digest(f"{body if name == '<lambda>' else name}{sorted(call.kwargs)}{texts}", 12)
+        return _ANONYMOUS + found if name == "<lambda>" and {*texts} <= {"", "null"} else found
 
 
 def _takes_key(call: Call) -> bool:

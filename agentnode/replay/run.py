@@ -28,7 +28,6 @@ from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation, exposed
 from agentnode.errors import (
     ReplayError,
-    StepFailedError,
     StepRunningError,
     TaskCancelledError,
     TaskSuspended,
@@ -38,9 +37,9 @@ from agentnode.replay.arguments import has_own_key
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
+from agentnode.replay.changes.facts import is_child
 from agentnode.replay.changes.guard import Guard
 from agentnode.replay.changes.parking import Change
-from agentnode.replay.changes.past import CHILD
 from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
@@ -70,16 +69,6 @@ has done nothing, and is to be sent again."""
 
 class _Unwinding(asyncio.CancelledError, TaskSuspended):
     """The suspension of a coroutine. As a cancellation, it cannot become a result of `gather`."""
-
-
-def _is_child(call: Call) -> bool:
-    return call.internal and not call.named and call.identity.startswith(CHILD)
-
-
-def _has_calls(history: History, held: HeldTask) -> bool:
-    left = held.claim.handover
-    has_effects = history.unfinished_effects or history.asides
-    return bool(history.slots or history.outcomes or has_effects or (left and left.wait_key))
 
 
 class _Raised(NamedTuple):
@@ -173,7 +162,8 @@ class Run:
             entries = [entry for entry in entries if not is_output(entry)]
         self.history.load(entries)
         await self._drop_failures_of_ended_attempt()
-        if self.source and _has_calls(self.history, self.held):
+        left = self.held.claim.handover
+        if self.source and left and (left.wait_key or self.history.has_calls()):
             self.guard = Guard(self, entries)
             await self.guard.start()
             self.marker.is_deploy_marked = self.guard.past.deployed == self.marker.deploy
@@ -284,15 +274,10 @@ class Run:
         class. Dropping it would make the step run again, with another outcome."""
         error = self._escaped
         raised = self._raised.get(id(error))
-        if raised is None or not isinstance(error, StepFailedError) or error.has_its_type:
-            return None
-        slot = self.history.failures.get(raised.key)
+        slot = None if raised is None else self.history.failures.get(raised.key)
         if not slot or not slot.failure or slot.failure.position > self.history.last_success:
             return None
-        return ReplayError(
-            f"the handler caught a {error.type_name} before, but that class cannot be rebuilt on"
-            f" replay ({error}). Catch StepFailedError as well, or handle the error inside the step"
-        )
+        return failures.lost_type(error)
 
     def _stop(self, error: Callable[[], BaseException]) -> None:
         if "waits" in self.__dict__:
@@ -384,7 +369,7 @@ class Run:
         if self.guard is not None or (origin.cleanup and self.source):
             with self._lock:
                 self.guard = self.guard or Guard(self, ())
-                visit = self.guard.enter(call, slot, origin, commits or _is_child(call))
+                visit = self.guard.enter(call, slot, origin, commits or is_child(call))
         if self.has_resumed and not call.named:
             is_recorded = slot.failure or slot.deadline_ms or self.history.outcome(slot)
             is_stale = is_recorded and is_of_another_round(slot.key, self.marker.checkpoint)
@@ -402,7 +387,7 @@ class Run:
                 self.reused_keys.succeeded(call)
         elif not marker.is_deploy_marked:
             marker.is_deploy_marked = marks_in(slot.address.hints.marks)[3:5] == marker.deploy
-        if commits or (call.internal and _is_child(call)):
+        if commits or (call.internal and is_child(call)):
             self.has_uncommitted_steps = False
             self.has_acted |= call.kind is not Kind.WAIT
         elif call.kind is Kind.STEP and (slot.hints is not None or not call.named):
@@ -524,12 +509,7 @@ class Run:
         return error
 
     def _lost(self, what: str) -> NoReturn:
-        self.break_with(
-            ReplayError(
-                f"{what} is not plain data, so it was not recorded. Handle the exception inside the"
-                " step, and return or raise what the handler needs"
-            )
-        )
+        self.break_with(failures.lost_value(what))
 
     def break_with(self, error: BaseException, reported: BaseException | None = None) -> NoReturn:
         """Raise an error that ends the attempt, even if the handler catches it."""

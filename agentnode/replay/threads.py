@@ -11,7 +11,14 @@ from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError
-from agentnode.replay.asides import Given, description_of, given_to, recorded_changes
+from agentnode.replay.asides import (
+    Given,
+    description_of,
+    given_to,
+    keep_unread,
+    recorded_changes,
+    unread_value,
+)
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
@@ -140,13 +147,17 @@ class BlockingCall:
         inputs = self._run.journal.inputs
         self._input = inputs.capture(self._call)
         self._given = given_to(self._run, self._call)
+        value = unread_value(self._run, self._call, self._slot)
         try:
-            value = self._invoke()
+            value = self._invoke() if value is MISMATCH else value
         except Exception as error:
             self._failed(error)
             raise
         changes, marks = self._changes(), self._run.marker.entry_marks(self._call, self._slot)
         outcome, value = self._call.round_trip(self._refuse_coroutine(value))
+        if value is MISMATCH:
+            self._on_loop(keep_unread(self._run, self._slot, outcome, changes))
+            return outcome, self._call.decode(outcome)  # this raises the error
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome, marks=marks)
         counts = self._record(*changes, inputs.attach(item, self._input))
         return counts, value if counts == outcome else self._call.decode(counts)

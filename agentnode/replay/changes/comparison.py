@@ -11,7 +11,8 @@ from functools import cached_property
 
 from agentnode.replay.branches import THREAD, Branches, Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.changes.past import UNNAMED_WAIT, Fact, Past, function_of, role_of
+from agentnode.replay.changes.facts import Fact, function_of, role_of
+from agentnode.replay.changes.past import UNNAMED_WAIT, Past
 from agentnode.replay.changes.verifier import Proposal, Role
 from agentnode.replay.hints import differ_in_unchanged_code, outermost_code, stable_part
 from agentnode.replay.history import History

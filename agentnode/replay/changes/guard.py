@@ -23,11 +23,12 @@ from agentnode.replay.calls import Call, Kind, is_decision
 from agentnode.replay.changes import parking
 from agentnode.replay.changes.blocking import busy_branches
 from agentnode.replay.changes.comparison import Comparison, Visit
+from agentnode.replay.changes.facts import Fact
 from agentnode.replay.changes.keeping import Keeps
 from agentnode.replay.changes.others import Others
 from agentnode.replay.changes.outlook import Outlook
 from agentnode.replay.changes.parking import Change
-from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.readings import Readings
 from agentnode.replay.changes.rounds import Rounds
 from agentnode.replay.changes.verifier import Role, Verdict, Verifier
@@ -81,6 +82,9 @@ class Guard:
         self._new_waits: deque[Visit] = deque()
         self._joining: dict[str, Visit] = {}  # the next commitment puts them on the path
         self._replaced: list[str] = []  # and takes these off it
+        # These steps have failed, but may have reached the provider with their idempotency keys.
+        read = (past.facts[one] for one in past.key_reads if one in past.facts)
+        self._unsettled = [one for one in read if one.is_edited and not one.has_outcome]
         self._notes = itertools.count(1)
 
     async def start(self) -> None:
@@ -116,7 +120,8 @@ class Guard:
             return True
         if visit.recorded_at == math.inf and (visit.commits or self.rounds.doubt):
             return True
-        return visit.is_new and (visit.passed < math.inf or any(self._verifier.unreached()))
+        is_early = visit.passed < math.inf or any(one.is_open for one in self._unsettled)
+        return visit.is_new and (is_early or any(self._verifier.unreached()))
 
     async def admit(self, visit: Visit) -> None:
         """Return when a call may run or be replayed. This may give it another slot."""
@@ -260,6 +265,9 @@ class Guard:
             decisions = [one for one in self._verifier.unreached() if one.role is Role.DECISION]
             missed = self._comparison.missed(visit, until)
             facts = [one for one in missed if one.is_edited or one.is_basis or one.is_paid]
+            facts += [
+                one for one in self._unsettled if one.is_open and one.marks.scope == visit.scope
+            ]
             facts = sorted({*decisions, *facts}, key=lambda one: one.position)
             concerns = self._others.concerning(visit.origin.branch) if facts else None
             return self._verifier.before_step(filter(concerns, facts), outlook.is_gone)

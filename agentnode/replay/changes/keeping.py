@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from agentnode.replay.changes.comparison import Comparison, Visit
-from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.facts import Fact
+from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.verifier import Role
 
 

@@ -13,7 +13,8 @@ from typing import Final, Protocol
 from agentnode.replay.branches import THREAD, Branches
 from agentnode.replay.changes.blocking import busy_branches, is_sleeping
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.facts import Fact
+from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.verifier import Role
 from agentnode.replay.hints import stable_part
 from agentnode.replay.history import History

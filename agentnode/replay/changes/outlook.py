@@ -9,7 +9,7 @@ from agentnode.replay import flow
 from agentnode.replay.branches import THREAD, Branches
 from agentnode.replay.calls import Kind, wait_words
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.past import APPROVAL, CHILD, Fact
+from agentnode.replay.changes.facts import APPROVAL, CHILD, Fact
 from agentnode.replay.changes.verifier import Role
 from agentnode.replay.hints import takes_another_path
 from agentnode.replay.marks import UNNAMED

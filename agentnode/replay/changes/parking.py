@@ -13,7 +13,8 @@ from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.arguments import changed_argument
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.past import APPROVAL, WAITS, Fact, Past, is_commitment
+from agentnode.replay.changes.facts import APPROVAL, WAITS, Fact, is_commitment
+from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.verifier import Role
 from agentnode.replay.history import History
 from agentnode.replay.marks import marks_in

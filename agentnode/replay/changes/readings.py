@@ -12,9 +12,10 @@ from agentnode.replay.arguments import TARGET_CHARS, inner_function
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes import parking, verifier
 from agentnode.replay.changes.comparison import Comparison, Visit
+from agentnode.replay.changes.facts import Fact
 from agentnode.replay.changes.outlook import Outlook
 from agentnode.replay.changes.parking import Change
-from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.verifier import Likeness, Match, Role, Verdict
 from agentnode.replay.hints import Hints, is_same_lambda
 from agentnode.replay.history import History

@@ -10,8 +10,9 @@ from typing import Final
 
 from agentnode.replay.changes import parking
 from agentnode.replay.changes.comparison import Visit
+from agentnode.replay.changes.facts import Fact
 from agentnode.replay.changes.parking import Change
-from agentnode.replay.changes.past import Fact, Past
+from agentnode.replay.changes.past import Past
 from agentnode.replay.marks import marks_in
 from agentnode.replay.slots import address_in
 

@@ -150,7 +150,7 @@ def _words(entry: JournalEntry) -> tuple[str, str]:
     """Return kind and state in words. A newer cluster may have others."""
     if is_discarded(entry):
         return discarded_as(entry)[0], "discarded"
-    if entry.hint.startswith(_NOTES):
+    if entry.hint.startswith(_NOTES) or (entry.hint == "fetch;" and entry.key.startswith("about ")):
         return "note", "done"
     return _WORDS.get(entry.state, ("unknown", "unknown"))
 

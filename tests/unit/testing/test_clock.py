@@ -12,6 +12,7 @@ OWN_CLOCKS = {
     "agentnode/worker/lease_keeper.py",
     "agentnode/base/outage.py",
     "agentnode/worker/load/monitor.py",
+    "agentnode/worker/load/blocking.py",
 }
 
 
