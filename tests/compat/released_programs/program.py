@@ -40,6 +40,8 @@ class Program:
     optional: Sequence[str] = ()
     # Names and values of the signals that the task gets, with a pause before each.
     signals: Sequence[tuple[str, Any]] = ()
+    # Names of the approvals that are granted, with a pause before each.
+    approvals: Sequence[str] = ()
     # Prepares the cluster and returns the task's handle. By default, the task is just submitted.
     start: Callable[[Client], Awaitable[Any]] | None = None
     # Marks the exception to the rule: a resume takes another path around a recorded effect or
@@ -78,8 +80,12 @@ def _matches(line: str, pattern: str) -> bool:
 PROGRAMS: dict[str, Program] = {}
 
 
-def program(agent: Agent, **expected: Any) -> Callable[[Callable[..., Any]], Any]:
-    """Declare a handler as a task of `agent` and as a program. See `Program` for the options."""
+def program(*, agent: Agent | None = None, **expected: Any) -> Callable[[Callable[..., Any]], Any]:
+    """Declare a handler as a task and as a program. See `Program` for the options.
+
+    Pass `agent` only if the program needs its other tasks: declaring them slows down every run.
+    """
+    agent = agent or Agent()
 
     def declare(handler: Callable[..., Any]) -> Any:
         assert handler.__name__ not in PROGRAMS, f"two programs are named {handler.__name__}"

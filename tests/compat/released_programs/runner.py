@@ -85,6 +85,10 @@ async def _run(
                 await cluster.advance(_PAUSE_S)
             if not (await handle.info()).finished:
                 await handle.signal(signal, value)
+        for approval in program.approvals:
+            await cluster.advance(_PAUSE_S)
+            if (await handle.info()).state.name == "SUSPENDED":
+                await handle.decide(approval)
         for _ in range(_MAX_PAUSES):
             await cluster.advance(_PAUSE_S)
             if (await handle.info()).finished:

@@ -1,4 +1,4 @@
-"""Long-lived handlers: `ctx.restart` and mailbox agents."""
+"""Long-lived handlers: `ctx.restart`, mailbox agents and approvals."""
 
 from __future__ import annotations
 
@@ -9,10 +9,8 @@ from coord.client import Client
 from tests.compat.released_programs.program import RETRY, program
 from tests.compat.released_programs.world import act, ask, fail_once, now, ping, token, work
 
-agent = Agent()
 
-
-@program(agent, result=2, ledger=["poll", "poll", "report", "report"])
+@program(result=2, ledger=["poll", "poll", "report", "report"])
 async def restart_repeats_calls_and_keys(ctx: Context, rounds: int = 1) -> int:
     await ctx.step(work, "poll")
     await ctx.once(act, "report", key="report")
@@ -22,7 +20,7 @@ async def restart_repeats_calls_and_keys(ctx: Context, rounds: int = 1) -> int:
     return rounds
 
 
-@program(agent, result="done", ledger=["ask a", "ask a"])
+@program(result="done", ledger=["ask a", "ask a"])
 async def time_in_restart(ctx: Context, since: int = 0) -> str:
     await ctx.step(ask, "a", since=since)
     await ctx.sleep(minutes(1))
@@ -31,7 +29,7 @@ async def time_in_restart(ctx: Context, since: int = 0) -> str:
     return "done"
 
 
-@program(agent, result=2, ledger=["poll", "poll"])
+@program(result=2, ledger=["poll", "poll"])
 async def restart_after_checkpoint(ctx: Context, rounds: int = 1) -> int:
     ctx.checkpoint_json()
     await ctx.step(work, "poll")
@@ -42,7 +40,7 @@ async def restart_after_checkpoint(ctx: Context, rounds: int = 1) -> int:
     return rounds
 
 
-@program(agent, result=[1, 2], signals=[("item", 1), ("item", 2)])
+@program(result=[1, 2], signals=[("item", 1), ("item", 2)])
 async def restart_after_each_signal(ctx: Context, items: tuple[int, ...] = ()) -> list[int]:
     items = (*items, await ctx.wait("item"))
     ping()
@@ -57,9 +55,7 @@ async def fill_inbox(client: Client) -> Any:
     return await receive_loop.submit()
 
 
-@program(
-    agent, result=2, ledger=["ask a", "ask b", 'out <- "re: a"', 'out <- "re: b"'], start=fill_inbox
-)
+@program(result=2, ledger=["ask a", "ask b", 'out <- "re: a"', 'out <- "re: b"'], start=fill_inbox)
 async def receive_loop(ctx: Context) -> int:
     count = 0
     while (text := await ctx.receive("inbox")) != "bye":
@@ -80,7 +76,7 @@ async def cart(ctx: Context, items: tuple[str, ...] = ()) -> None:
     ctx.restart((*items, message.value))
 
 
-@program(carts, result=["tea", "milk"], ledger=["reserve tea", "reserve milk"])
+@program(agent=carts, result=["tea", "milk"], ledger=["reserve tea", "reserve milk"])
 async def mailbox_agent_with_restart(ctx: Context) -> list[str]:
     await ctx.send("cart/ann", "tea")
     return await ctx.request("cart/ann", "milk", timeout_ms=minutes(5))
@@ -96,7 +92,7 @@ async def desk(ctx: Context) -> None:
 
 
 @program(
-    support,
+    agent=support,
     result=["re: a", "re: b"],
     ledger=["ask a", "ask b", "board active = *"],
     repeated=["log"],
@@ -114,7 +110,7 @@ async def clock(ctx: Context) -> None:
         await ctx.reply(message, {"zone": message.value, "time": now()})
 
 
-@program(clocks, result=["a", "b"])
+@program(agent=clocks, result=["a", "b"])
 async def time_in_reply(ctx: Context) -> list[str]:
     first = await ctx.request("clock/1", "a", timeout_ms=minutes(5))
     await ctx.sleep(minutes(1))
@@ -122,7 +118,7 @@ async def time_in_reply(ctx: Context) -> list[str]:
     return [first["zone"], second["zone"]]
 
 
-@program(clocks, result="attempt")
+@program(agent=clocks, result="attempt")
 async def attempt_in_request(ctx: Context) -> str:
     reply = await ctx.request("clock/1", f"attempt {ctx.attempt}", timeout_ms=minutes(5))
     fail_once()
@@ -135,8 +131,24 @@ async def join_team(client: Client) -> Any:
     return await attempt_in_broadcast.submit()
 
 
-@program(agent, result=2, repeated=['ann <- "attempt *"', 'bob <- "attempt *"'], start=join_team)
+@program(result=2, repeated=['ann <- "attempt *"', 'bob <- "attempt *"'], start=join_team)
 async def attempt_in_broadcast(ctx: Context) -> int:
     members = await ctx.broadcast("team", f"attempt {ctx.attempt}")
     fail_once()
     return members
+
+
+@program(result="re: a", ledger=["ask a", "publish re: a"], repeated=["log"], approvals=["review"])
+async def approval_after_step_with_token(ctx: Context) -> str:
+    await ctx.step(work, "log", auth=token())
+    text = await ctx.approve("review", await ctx.step(ask, "a"))
+    await ctx.once(act, f"publish {text}", key="publish")
+    return text
+
+
+@program(result="re: a", ledger=["ask a", 'user <- "re: a"'], approvals=["review"])
+async def approval_before_retry(ctx: Context) -> str:
+    text = await ctx.approve("review", await ctx.step(ask, "a"))
+    fail_once()
+    await ctx.send("user", text)
+    return text

@@ -30,7 +30,7 @@ async def save(ctx: Context, checkpoint: Any) -> None:
     await ctx.flush()
 
 
-@program(agent, result=3, ledger=PAGES)
+@program(result=3, ledger=PAGES)
 async def checkpoint_loop_with_retry(ctx: Context) -> int:
     for page in range(ctx.checkpoint_json(0), 3):
         await ctx.step(work, f"page {page}")
@@ -40,7 +40,7 @@ async def checkpoint_loop_with_retry(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result=3, ledger=[f"ask {page}" for page in PAGES])
+@program(result=3, ledger=[f"ask {page}" for page in PAGES])
 async def checkpoint_loop_without_flush(ctx: Context) -> int:
     for page in range(ctx.checkpoint_json(0), 3):
         await ctx.step(ask, f"page {page}")
@@ -48,7 +48,7 @@ async def checkpoint_loop_without_flush(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result=3, ledger=PAGES)
+@program(result=3, ledger=PAGES)
 async def checkpoint_loop_with_keyed_sleeps(ctx: Context) -> int:
     for page in range(ctx.checkpoint_json(0), 3):
         await ctx.step(work, f"page {page}")
@@ -57,7 +57,7 @@ async def checkpoint_loop_with_keyed_sleeps(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result=3, ledger=PAGES)
+@program(result=3, ledger=PAGES)
 async def checkpoint_loop_with_plain_sleeps(ctx: Context) -> int:
     """The pause only spreads the load, so it does no harm if a resumed loop skips one."""
     for page in range(ctx.checkpoint_json(0), 3):
@@ -67,7 +67,7 @@ async def checkpoint_loop_with_plain_sleeps(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result=3, ledger=["pay 0", "pay 1", "pay 2"])
+@program(result=3, ledger=["pay 0", "pay 1", "pay 2"])
 async def checkpoint_loop_with_effects(ctx: Context) -> int:
     for order in range(ctx.checkpoint_json(0), 3):
         await ctx.once(act_idempotently, f"pay {order}", key=f"pay-{order}", repeatable=True)
@@ -76,9 +76,7 @@ async def checkpoint_loop_with_effects(ctx: Context) -> int:
     return 3
 
 
-@program(
-    agent, result=2, ledger=["ask 0", "ask 1", 'out <- "re: 0"', 'out <- "re: 1"', "board done = 2"]
-)
+@program(result=2, ledger=["ask 0", "ask 1", 'out <- "re: 0"', 'out <- "re: 1"', "board done = 2"])
 async def checkpoint_loop_with_sends_and_board(ctx: Context) -> int:
     for item in range(ctx.checkpoint_json(0), 2):
         await ctx.send("out", await ctx.step(ask, str(item)))
@@ -88,7 +86,7 @@ async def checkpoint_loop_with_sends_and_board(ctx: Context) -> int:
     return 2
 
 
-@program(agent, result=3, ledger=[*PAGES, 'board phase = "copying"'])
+@program(result=3, ledger=[*PAGES, 'board phase = "copying"'])
 async def checkpoint_loop_with_constant_board_write(ctx: Context) -> int:
     for page in range(ctx.checkpoint_json(0), 3):
         await ctx.board.named("status").set("phase", "copying")
@@ -97,7 +95,7 @@ async def checkpoint_loop_with_constant_board_write(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result=3, ledger=PAGES, repeated=["read settings"])
+@program(result=3, ledger=PAGES, repeated=["read settings"])
 async def checkpoint_loop_with_constant_step(ctx: Context) -> int:
     """Every round reads the same settings, so an earlier round's outcome is good enough."""
     for page in range(ctx.checkpoint_json(0), 3):
@@ -111,7 +109,7 @@ def count_page(page: int, count: int) -> int:
     return count + 1
 
 
-@program(agent, result=3, ledger=["board count = 3"])
+@program(result=3, ledger=["board count = 3"])
 async def checkpoint_loop_with_board_updates(ctx: Context) -> int:
     for page in range(ctx.checkpoint_json(0), 3):
         await ctx.board.named("status").update("count", partial(count_page, page), default=0)
@@ -120,7 +118,7 @@ async def checkpoint_loop_with_board_updates(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result=["re: 0", "re: 1", "re: 2"], ledger=["ask 0", "ask 1", "ask 2"])
+@program(result=["re: 0", "re: 1", "re: 2"], ledger=["ask 0", "ask 1", "ask 2"])
 async def checkpoint_loop_with_lambdas(ctx: Context) -> list[str]:
     answers = ctx.checkpoint_json([])
     for item in range(len(answers), 3):
@@ -135,7 +133,7 @@ async def convert(page: int) -> int:
     return page
 
 
-@program(agent, result=[0, 1], ledger=["child page 0", "child page 1"])
+@program(agent=agent, result=[0, 1], ledger=["child page 0", "child page 1"])
 async def checkpoint_loop_with_children(ctx: Context) -> list[int]:
     done = ctx.checkpoint_json([])
     while len(done) < 2:
@@ -144,7 +142,7 @@ async def checkpoint_loop_with_children(ctx: Context) -> list[int]:
     return done
 
 
-@program(agent, result=[1, 2], signals=[("item", 1), ("item", 2)])
+@program(result=[1, 2], signals=[("item", 1), ("item", 2)])
 async def checkpoint_loop_with_keyed_waits(ctx: Context) -> list[int]:
     items = ctx.checkpoint_json([])
     while len(items) < 2:
@@ -153,7 +151,7 @@ async def checkpoint_loop_with_keyed_waits(ctx: Context) -> list[int]:
     return items
 
 
-@program(agent, result="re: plan", ledger=["ask plan", *PAGES])
+@program(result="re: plan", ledger=["ask plan", *PAGES])
 async def step_before_checkpoint_is_read(ctx: Context) -> str:
     plan = await ctx.step(ask, "plan")
     for page in range(ctx.checkpoint_json(0), 3):
@@ -162,7 +160,7 @@ async def step_before_checkpoint_is_read(ctx: Context) -> str:
     return plan
 
 
-@program(agent, result="re: plan", ledger=["ask plan", *PAGES])
+@program(result="re: plan", ledger=["ask plan", *PAGES])
 async def step_between_checkpoint_and_loop(ctx: Context) -> str:
     first = ctx.checkpoint_json(0)
     plan = await ctx.step(ask, "plan")
@@ -172,7 +170,7 @@ async def step_between_checkpoint_and_loop(ctx: Context) -> str:
     return plan
 
 
-@program(agent, result="done", ledger=["open a", "open b", *PAGES])
+@program(result="done", ledger=["open a", "open b", *PAGES])
 async def setup_loop_before_checkpoint_loop(ctx: Context) -> str:
     first = ctx.checkpoint_json(0)
     for source in "ab":
@@ -183,7 +181,7 @@ async def setup_loop_before_checkpoint_loop(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="yes", ledger=["reserve", 'user <- "started"', *PAGES], signals=GO)
+@program(result="yes", ledger=["reserve", 'user <- "started"', *PAGES], signals=GO)
 async def commitments_before_checkpoint_loop(ctx: Context) -> str:
     first = ctx.checkpoint_json(0)
     answer = await ctx.wait("go")
@@ -195,7 +193,7 @@ async def commitments_before_checkpoint_loop(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: yes", ledger=["ask a", "pay", "ask yes"], signals=GO)
+@program(result="re: yes", ledger=["ask a", "pay", "ask yes"], signals=GO)
 async def checkpoint_skips_finished_phases(ctx: Context) -> str:
     state = ctx.checkpoint_json({})
     if "paid" not in state:
@@ -208,7 +206,7 @@ async def checkpoint_skips_finished_phases(ctx: Context) -> str:
     return await ctx.step(ask, state["answer"])
 
 
-@program(agent, result="yes", ledger=[*PAGES, "publish"], signals=GO)
+@program(result="yes", ledger=[*PAGES, "publish"], signals=GO)
 async def checkpoint_loop_before_signal(ctx: Context) -> str:
     for page in range(ctx.checkpoint_json(0), 3):
         await ctx.step(work, f"page {page}")
@@ -218,7 +216,7 @@ async def checkpoint_loop_before_signal(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="done", repeated=['log <- "starting at *"'], ledger=PAGES)
+@program(result="done", repeated=['log <- "starting at *"'], ledger=PAGES)
 async def checkpoint_in_message(ctx: Context) -> str:
     first = ctx.checkpoint_json(0)
     await ctx.send("log", f"starting at {first}")
@@ -228,7 +226,7 @@ async def checkpoint_in_message(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="yes", ledger=PAGES, signals=GO)
+@program(result="yes", ledger=PAGES, signals=GO)
 async def checkpoint_is_written_but_never_read(ctx: Context) -> str:
     for page in PAGES:
         await ctx.step(work, page)
@@ -243,7 +241,7 @@ async def copy_pages(ctx: Context) -> int:
     return 3
 
 
-@program(agent, result="yes", ledger=["ask plan", *PAGES], signals=GO)
+@program(result="yes", ledger=["ask plan", *PAGES], signals=GO)
 async def checkpoint_inside_step(ctx: Context) -> str:
     await ctx.step(ask, "plan")
     await ctx.step(copy_pages, ctx, key="copy")
@@ -272,7 +270,7 @@ async def collect_one(ctx: Context, orders: list[str]) -> None:
         await ctx.client.topics.ack(delivery)
 
 
-@program(agent, result=["A", "B", "C"], ledger=ORDERS, start=with_orders("consumer_with_sleeps"))
+@program(result=["A", "B", "C"], ledger=ORDERS, start=with_orders("consumer_with_sleeps"))
 async def consumer_with_sleeps(ctx: Context) -> list[str]:
     orders = ctx.checkpoint_json([])
     while len(orders) < 3:
@@ -282,7 +280,6 @@ async def consumer_with_sleeps(ctx: Context) -> list[str]:
 
 
 @program(
-    agent,
     result=["A", "B", "C"],
     ledger=ORDERS,
     optional=["report *"],
@@ -299,7 +296,6 @@ async def consumer_with_retry(ctx: Context) -> list[str]:
 
 
 @program(
-    agent,
     result=3,
     ledger=[*ORDERS, "bill A", "bill B", "bill C"],
     start=with_orders("consumer_with_effects"),
@@ -317,7 +313,6 @@ async def consumer_with_effects(ctx: Context) -> int:
 
 
 @program(
-    agent,
     result="done",
     ledger=[*ORDERS, "bill A", "bill B", "bill C"],
     start=with_orders("consumer_without_checkpoint"),

@@ -27,7 +27,7 @@ QUESTIONS = ["ask a", "ask b", "ask c"]
 SECONDS = {"a": 5, "b": 1, "c": 2}
 
 
-@program(agent, result=ANSWERS, ledger=QUESTIONS, signals=GO)
+@program(result=ANSWERS, ledger=QUESTIONS, signals=GO)
 async def gather_with_semaphore(ctx: Context) -> list[str]:
     slots = asyncio.Semaphore(2)
 
@@ -40,7 +40,7 @@ async def gather_with_semaphore(ctx: Context) -> list[str]:
     return answers
 
 
-@program(agent, result="yes", ledger=[*QUESTIONS, "mail a", "mail b", "mail c"], signals=GO)
+@program(result="yes", ledger=[*QUESTIONS, "mail a", "mail b", "mail c"], signals=GO)
 async def branches_with_effects_and_delays(ctx: Context) -> str:
     slots = asyncio.Semaphore(2)
 
@@ -54,9 +54,7 @@ async def branches_with_effects_and_delays(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(
-    agent, result=ANSWERS, ledger=[*QUESTIONS, *(f'out <- "{x}"' for x in ANSWERS)], signals=GO
-)
+@program(result=ANSWERS, ledger=[*QUESTIONS, *(f'out <- "{x}"' for x in ANSWERS)], signals=GO)
 async def pool_of_coroutines_shares_a_queue(ctx: Context) -> list[str]:
     prompts, answers = list("abc"), []
 
@@ -73,7 +71,7 @@ async def pool_of_coroutines_shares_a_queue(ctx: Context) -> list[str]:
     return sorted(answers)
 
 
-@program(agent, result=ANSWERS, ledger=[*QUESTIONS, "board done = 3"], signals=GO)
+@program(result=ANSWERS, ledger=[*QUESTIONS, "board done = 3"], signals=GO)
 async def progress_in_order_of_completion(ctx: Context) -> list[str]:
     answers = []
     steps = [asyncio.create_task(ctx.step(ask, prompt, SECONDS[prompt])) for prompt in "abc"]
@@ -84,13 +82,13 @@ async def progress_in_order_of_completion(ctx: Context) -> list[str]:
     return sorted(answers)
 
 
-@program(agent, result="yes", ledger=["ask a", "ask a"], signals=GO)
+@program(result="yes", ledger=["ask a", "ask a"], signals=GO)
 async def gather_of_equal_steps(ctx: Context) -> str:
     await asyncio.gather(ctx.step(ask, "a"), ctx.step(ask, "a"))
     return await ctx.wait("go")
 
 
-@program(agent, result=["read a ok", "read b ok"], repeated=["read a", "read b"], signals=GO)
+@program(result=["read a ok", "read b ok"], repeated=["read a", "read b"], signals=GO)
 async def gather_of_steps_with_token(ctx: Context) -> list[str]:
     auth = token()
     pages = await asyncio.gather(
@@ -100,7 +98,7 @@ async def gather_of_steps_with_token(ctx: Context) -> list[str]:
     return pages
 
 
-@program(agent, result=["re: a"], ledger=["ask a", 'out <- ["re: a"]'], repeated=["b"], signals=GO)
+@program(result=["re: a"], ledger=["ask a", 'out <- ["re: a"]'], repeated=["b"], signals=GO)
 async def gather_ignores_refusals(ctx: Context) -> list[str]:
     outcomes = await asyncio.gather(
         ctx.step(ask, "a", 2), ctx.step(refuse, "b"), return_exceptions=True
@@ -114,7 +112,7 @@ async def gather_ignores_refusals(ctx: Context) -> list[str]:
     return answers
 
 
-@program(agent, result="yes", ledger=["ask a", "slow", "flaky", 'out <- "re: a"'], signals=GO)
+@program(result="yes", ledger=["ask a", "slow", "flaky", 'out <- "re: a"'], signals=GO)
 async def task_group_fails_once(ctx: Context) -> str:
     async def flaky() -> None:
         await asyncio.sleep(3)
@@ -142,7 +140,7 @@ async def first_of(*calls):
             task.cancel()
 
 
-@program(agent, result="re: fast", ledger=["ask fast", 'out <- "re: fast"'], signals=GO)
+@program(result="re: fast", ledger=["ask fast", 'out <- "re: fast"'], signals=GO)
 async def race_of_steps(ctx: Context) -> str:
     answer = await first_of(ctx.step(ask, "slow", 9), ctx.step(ask, "fast"))
     await ctx.send("out", answer)
@@ -150,9 +148,7 @@ async def race_of_steps(ctx: Context) -> str:
     return answer
 
 
-@program(
-    agent, result="re: fast", ledger=["ask fast", "ask first", 'log <- "slow"', "pay"], signals=GO
-)
+@program(result="re: fast", ledger=["ask fast", "ask first", 'log <- "slow"', "pay"], signals=GO)
 async def loser_of_race_has_acted(ctx: Context) -> str:
     async def slow() -> str:
         await ctx.step(ask, "first")
@@ -165,7 +161,7 @@ async def loser_of_race_has_acted(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="expired", ledger=["cancel"])
+@program(result="expired", ledger=["cancel"])
 async def sleep_beats_signal(ctx: Context) -> str:
     answer = await first_of(ctx.wait("go"), ctx.sleep(minutes(1)))
     await ctx.once(act, "cancel", key="cancel")
@@ -173,7 +169,7 @@ async def sleep_beats_signal(ctx: Context) -> str:
     return answer or "expired"
 
 
-@program(agent, result="report ok", ledger=["report", 'out <- "report ok"'])
+@program(result="report ok", ledger=["report", 'out <- "report ok"'])
 async def step_beats_stop_signal(ctx: Context) -> str:
     report = await first_of(ctx.wait("stop"), ctx.step(work, "report", 3))
     await ctx.send("out", report)
@@ -181,7 +177,7 @@ async def step_beats_stop_signal(ctx: Context) -> str:
     return report
 
 
-@program(agent, result=[1, 2], ledger=["ask a", "ask b"], signals=[("b", 2), ("a", 1)])
+@program(result=[1, 2], ledger=["ask a", "ask b"], signals=[("b", 2), ("a", 1)])
 async def branches_wait_for_signals(ctx: Context) -> list[int]:
     async def review(name: str) -> int:
         await ctx.step(ask, name, SECONDS[name])
@@ -190,7 +186,7 @@ async def branches_wait_for_signals(ctx: Context) -> list[int]:
     return await asyncio.gather(review("a"), review("b"))
 
 
-@program(agent, result="re: a", ledger=["ask a", "board alive = *"], signals=GO)
+@program(result="re: a", ledger=["ask a", "board alive = *"], signals=GO)
 async def background_heartbeat_on_board(ctx: Context) -> str:
     async def beat() -> None:
         while True:
@@ -202,7 +198,7 @@ async def background_heartbeat_on_board(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], repeated=['user <- "typing"'], signals=GO)
+@program(result="re: a", ledger=["ask a"], repeated=['user <- "typing"'], signals=GO)
 async def background_typing_indicator(ctx: Context) -> str:
     async def indicate() -> None:
         while True:
@@ -221,7 +217,7 @@ async def search(source: str, seconds: int) -> str:
     return source
 
 
-@program(agent, result=["a", "b"], ledger=["child a", "child b", 'out <- "a"', 'out <- "b"'])
+@program(agent=agent, result=["a", "b"], ledger=["child a", "child b", 'out <- "a"', 'out <- "b"'])
 async def children_in_order_of_completion(ctx: Context) -> list[str]:
     found = []
     async for handle in as_completed([await ctx.start(search, x, SECONDS[x]) for x in "ab"]):
@@ -230,14 +226,14 @@ async def children_in_order_of_completion(ctx: Context) -> list[str]:
     return sorted(found)
 
 
-@program(agent, result="fast", ledger=["child fast", "child slow"], signals=GO)
+@program(agent=agent, result="fast", ledger=["child fast", "child slow"], signals=GO)
 async def race_of_children(ctx: Context) -> str:
     winner = await first_of(ctx.call(search, "slow", 100), ctx.call(search, "fast", 1))
     await ctx.wait("go")
     return winner
 
 
-@program(agent, result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
 async def nested_steps(ctx: Context) -> list[str]:
     async def research() -> list[str]:
         first = await ctx.step(ask, "a")
@@ -249,9 +245,7 @@ async def nested_steps(ctx: Context) -> list[str]:
     return answers
 
 
-@program(
-    agent, result="yes", ledger=["pay", 'user <- "paid"', "board paid = true", "ship"], signals=GO
-)
+@program(result="yes", ledger=["pay", 'user <- "paid"', "board paid = true", "ship"], signals=GO)
 async def actions_inside_step(ctx: Context) -> str:
     async def checkout() -> None:
         await ctx.once(act, "pay", key="pay")
@@ -264,7 +258,7 @@ async def actions_inside_step(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="yes", ledger=["pay"], repeated=["read"], signals=GO)
+@program(result="yes", ledger=["pay"], repeated=["read"], signals=GO)
 async def effect_inside_step_with_token(ctx: Context) -> str:
     async def checkout(auth: str) -> None:
         await work("read", auth=auth)
@@ -274,7 +268,7 @@ async def effect_inside_step_with_token(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["ask a"], repeated=["read", 'log <- "at *"'], signals=GO)
+@program(result="yes", ledger=["ask a"], repeated=["read", 'log <- "at *"'], signals=GO)
 async def time_and_token_inside_step(ctx: Context) -> str:
     """The body of a step may be unpredictable, and so may the calls that it makes."""
 
@@ -288,7 +282,7 @@ async def time_and_token_inside_step(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["ask a", "ask b"], repeated=['log <- "*"'], signals=GO)
+@program(result="yes", ledger=["ask a", "ask b"], repeated=['log <- "*"'], signals=GO)
 async def retried_step_takes_other_path(ctx: Context) -> str:
     async def research() -> None:
         prompt = "a" if first_time("plan") else "b"

@@ -39,9 +39,7 @@ async def refuse_once(text: str) -> str:
     return await work(text)
 
 
-@program(
-    agent, result="re: a", ledger=["ask a", 'user <- "re: a"'], repeated=["primary"], signals=GO
-)
+@program(result="re: a", ledger=["ask a", 'user <- "re: a"'], repeated=["primary"], signals=GO)
 async def fallback_step(ctx: Context) -> str:
     try:
         answer = await ctx.step(refuse, "primary")
@@ -53,7 +51,7 @@ async def fallback_step(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="post ok", ledger=["post"], repeated=["email"], signals=GO)
+@program(result="post ok", ledger=["post"], repeated=["email"], signals=GO)
 async def fallback_effect(ctx: Context) -> str:
     try:
         receipt = await ctx.step(refuse, "email")
@@ -64,7 +62,7 @@ async def fallback_effect(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="primary ok", ledger=["primary"], repeated=["backup"], signals=GO)
+@program(result="primary ok", ledger=["primary"], repeated=["backup"], signals=GO)
 async def both_providers_fail_then_primary_recovers(ctx: Context) -> str:
     try:
         answer = await ctx.step(refuse_once, "primary")
@@ -75,7 +73,6 @@ async def both_providers_fail_then_primary_recovers(ctx: Context) -> str:
 
 
 @program(
-    agent,
     result="upload ok",
     ledger=["upload", 'ops <- "failed"', "board error = true"],
     signals=GO,
@@ -91,9 +88,7 @@ async def report_error_and_raise(ctx: Context) -> str:
     return receipt
 
 
-@program(
-    agent, result="upload ok", ledger=["upload", "page on-call", "ask why", "announce"], signals=GO
-)
+@program(result="upload ok", ledger=["upload", "page on-call", "ask why", "announce"], signals=GO)
 async def effect_in_except_block_then_raise(ctx: Context) -> str:
     try:
         receipt = await ctx.step(refuse_once, "upload")
@@ -106,7 +101,7 @@ async def effect_in_except_block_then_raise(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="upload ok", ledger=["upload"], signals=GO)
+@program(result="upload ok", ledger=["upload"], signals=GO)
 async def signal_in_except_block_then_raise(ctx: Context) -> str:
     try:
         return await ctx.step(refuse_once, "upload")
@@ -115,7 +110,7 @@ async def signal_in_except_block_then_raise(ctx: Context) -> str:
         raise
 
 
-@program(agent, result="done", ledger=["prepare", "page on-call", 'user <- "finished"'])
+@program(result="done", ledger=["prepare", "page on-call", 'user <- "finished"'])
 async def effect_after_error_outside_steps(ctx: Context) -> str:
     try:
         await ctx.step(work, "prepare")
@@ -127,7 +122,7 @@ async def effect_after_error_outside_steps(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="test ok", ledger=["create", "test", "destroy"], signals=GO)
+@program(result="test ok", ledger=["create", "test", "destroy"], signals=GO)
 async def cleanup_in_finally(ctx: Context) -> str:
     await ctx.once(act, "create", key="create")
     try:
@@ -139,7 +134,6 @@ async def cleanup_in_finally(ctx: Context) -> str:
 
 
 @program(
-    agent,
     result="test ok",
     ledger=["test", 'board phase = "idle"'],
     repeated=["unlock"],
@@ -156,7 +150,7 @@ async def finally_runs_in_failed_attempt(ctx: Context) -> str:
     return report
 
 
-@program(agent, result="yes", ledger=["test"], repeated=['log <- "*"'], signals=GO)
+@program(result="yes", ledger=["test"], repeated=['log <- "*"'], signals=GO)
 async def finally_sends_status(ctx: Context) -> str:
     status = "failed"
     try:
@@ -168,7 +162,6 @@ async def finally_sends_status(ctx: Context) -> str:
 
 
 @program(
-    agent,
     result="cancelled",
     ledger=["book flight", "book hotel", "cancel hotel", "cancel flight"],
     repeated=["book car"],
@@ -187,7 +180,7 @@ async def saga(ctx: Context) -> str:
     return "booked"
 
 
-@program(agent, result="re: small", ledger=["ask small", 'user <- "re: small"'], signals=GO)
+@program(result="re: small", ledger=["ask small", 'user <- "re: small"'], signals=GO)
 async def timeout_selects_fallback(ctx: Context) -> str:
     try:
         async with asyncio.timeout(5):
@@ -199,7 +192,7 @@ async def timeout_selects_fallback(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="yes", ledger=["fast", "pay"], signals=GO)
+@program(result="yes", ledger=["fast", "pay"], signals=GO)
 async def wait_for_cancels_second_step(ctx: Context) -> str:
     async def enrich() -> None:
         await ctx.step(work, "fast")
@@ -211,7 +204,7 @@ async def wait_for_cancels_second_step(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="expired", ledger=["cancel"], repeated=["poll"], signals=GO)
+@program(result="expired", ledger=["cancel"], repeated=["poll"], signals=GO)
 async def timeout_around_polling(ctx: Context) -> str:
     try:
         async with asyncio.timeout(6):
@@ -223,7 +216,7 @@ async def timeout_around_polling(ctx: Context) -> str:
     return "expired"
 
 
-@program(agent, result="escalated", ledger=['boss <- "no answer"', "ask a"])
+@program(result="escalated", ledger=['boss <- "no answer"', "ask a"])
 async def signal_times_out(ctx: Context) -> str:
     await ctx.step(ask, "a")
     try:
@@ -234,7 +227,7 @@ async def signal_times_out(ctx: Context) -> str:
     return "escalated"
 
 
-@program(agent, result="yes", optional=['user <- "reminder"'], signals=GO)
+@program(result="yes", optional=['user <- "reminder"'], signals=GO)
 async def reminders_until_signal(ctx: Context) -> str:
     while True:
         try:
@@ -243,7 +236,7 @@ async def reminders_until_signal(ctx: Context) -> str:
             await ctx.send("user", "reminder")
 
 
-@program(agent, result="fetch ok", ledger=["start job", "fetch"])
+@program(result="fetch ok", ledger=["start job", "fetch"])
 async def retry_later_until_ready(ctx: Context) -> str:
     await ctx.once(act, "start job", key="start")
     if first_time("not ready"):
@@ -259,7 +252,7 @@ async def render(engine: str) -> str:
     return engine
 
 
-@program(agent, result="cpu", ledger=["child gpu", "child cpu"])
+@program(agent=agent, result="cpu", ledger=["child gpu", "child cpu"])
 async def fallback_child(ctx: Context) -> str:
     try:
         return await ctx.call(render, "gpu")
@@ -274,7 +267,7 @@ async def read_quote() -> int:
     return 1 if world.has("refresh") else 0
 
 
-@program(agent, result=1, ledger=["refresh", "read quote", "read quote"], signals=GO)
+@program(result=1, ledger=["refresh", "read quote", "read quote"], signals=GO)
 async def same_step_before_and_after_effect(ctx: Context) -> int:
     if not await ctx.step(read_quote):
         await ctx.once(act, "refresh", key="refresh")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from agentnode import Agent, Context, SideEffectNotDoneError, UnfinishedSideEffectError, minutes
+from agentnode import Context, SideEffectNotDoneError, UnfinishedSideEffectError, minutes
 from tests.compat.released_programs.program import program
 from tests.compat.released_programs.world import (
     RefusedError,
@@ -20,25 +20,24 @@ from tests.compat.released_programs.world import (
     world,
 )
 
-agent = Agent()
 GO = [("go", "yes")]
 
 
-@program(agent, result=["re: a", "re: a"], ledger=["ask a"], signals=GO)
+@program(result=["re: a", "re: a"], ledger=["ask a"], signals=GO)
 async def same_step_twice_with_one_key(ctx: Context) -> list[str]:
     first = await ctx.step(ask, "a", key="answer")
     await ctx.wait("go")
     return [first, await ctx.step(ask, "a", key="answer")]
 
 
-@program(agent, result=["re: a", "re: a"], ledger=["ask a", "ask a"], signals=GO)
+@program(result=["re: a", "re: a"], ledger=["ask a", "ask a"], signals=GO)
 async def same_step_twice_without_key(ctx: Context) -> list[str]:
     first = await ctx.step(ask, "a")
     await ctx.wait("go")
     return [first, await ctx.step(ask, "a")]
 
 
-@program(agent, result="done", ledger=["welcome", "import a", "import b"])
+@program(result="done", ledger=["welcome", "import a", "import b"])
 async def same_effect_in_every_round(ctx: Context) -> str:
     for file in "ab":
         await ctx.once(act, "welcome", key="welcome")
@@ -46,14 +45,14 @@ async def same_effect_in_every_round(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="done", ledger=["mail ann", "mail bob"])
+@program(result="done", ledger=["mail ann", "mail bob"])
 async def key_removes_duplicates(ctx: Context) -> str:
     for address in "ann", "bob", "ann":
         await ctx.once(act, f"mail {address}", key=address)
     return "done"
 
 
-@program(agent, result="done", ledger=["alert about *"])
+@program(result="done", ledger=["alert about *"])
 async def effect_alerts_about_first_failure_only(ctx: Context) -> str:
     """The author uses the key to limit the task to one alert."""
     for host in "ab":
@@ -61,7 +60,7 @@ async def effect_alerts_about_first_failure_only(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="done", ledger=["welcome"])
+@program(result="done", ledger=["welcome"])
 async def same_effect_twice_with_new_token(ctx: Context) -> str:
     for _ in range(2):
         await ctx.once(act, "welcome", auth=token(), key="welcome")
@@ -80,7 +79,7 @@ async def complete(client: ModelClient, prompt: str) -> str:
     return await ask(prompt, auth=client.auth)
 
 
-@program(agent, result=["re: a", "re: b", "re: a"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["re: a", "re: b", "re: a"], ledger=["ask a", "ask b"], signals=GO)
 async def memo_with_client_argument(ctx: Context) -> list[str]:
     client = ModelClient()
     answers = [await ctx.step(complete, client, prompt, key=prompt) for prompt in "aba"]
@@ -88,17 +87,17 @@ async def memo_with_client_argument(ctx: Context) -> list[str]:
     return answers
 
 
-@program(agent, result=["re: a", "re: a"], ledger=["ask a"])
+@program(result=["re: a", "re: a"], ledger=["ask a"])
 async def memo_with_new_client_each_time(ctx: Context) -> list[str]:
     return [await ctx.step(complete, ModelClient(), "a", key="a") for _ in range(2)]
 
 
-@program(agent, result=["re: a", "re: a"], ledger=["ask a"])
+@program(result=["re: a", "re: a"], ledger=["ask a"])
 async def memo_with_new_token_each_time(ctx: Context) -> list[str]:
     return [await ctx.step(ask, "a", auth=token(), key="a") for _ in range(2)]
 
 
-@program(agent, result=["re: a", "re: a"], ledger=["ask a"], signals=GO)
+@program(result=["re: a", "re: a"], ledger=["ask a"], signals=GO)
 async def memo_with_two_lambdas(ctx: Context) -> list[str]:
     prompt = "a"
     first = await ctx.step(lambda: ask(prompt), key="answer")
@@ -106,12 +105,12 @@ async def memo_with_two_lambdas(ctx: Context) -> list[str]:
     return [first, await ctx.step(lambda: ask(prompt), key="answer")]
 
 
-@program(agent, result=["re: a", "re: a"], ledger=["ask a"])
+@program(result=["re: a", "re: a"], ledger=["ask a"])
 async def memo_with_positional_and_keyword_argument(ctx: Context) -> list[str]:
     return [await ctx.step(ask, "a", key="a"), await ctx.step(ask, prompt="a", key="a")]
 
 
-@program(agent, result=["settings ok", "settings ok"], ledger=["settings"])
+@program(result=["settings ok", "settings ok"], ledger=["settings"])
 async def memo_captures_list_that_grows(ctx: Context) -> list[str]:
     seen: list[str] = []
 
@@ -129,7 +128,7 @@ async def ask_unless_busy(prompt: str, **options: object) -> str:
     return await ask(prompt, **options)
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def retry_loop_without_key(ctx: Context) -> str:
     while True:
         try:
@@ -141,7 +140,7 @@ async def retry_loop_without_key(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def retry_loop_with_key_and_other_arguments(ctx: Context) -> str:
     for model in "large", "small", "tiny":
         with suppress(RefusedError):
@@ -157,7 +156,7 @@ async def pay_unless_busy(**options: object) -> str:
     return await act("pay", **options)
 
 
-@program(agent, result="pay ok", ledger=["pay"], signals=GO)
+@program(result="pay ok", ledger=["pay"], signals=GO)
 async def retry_loop_around_effect(ctx: Context) -> str:
     for number in range(4):
         try:
@@ -169,7 +168,7 @@ async def retry_loop_around_effect(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="yes", ledger=["pay"], signals=GO)
+@program(result="yes", ledger=["pay"], signals=GO)
 async def repeat_after_unfinished_effect(ctx: Context) -> str:
     try:
         await ctx.once(act, "pay", auth=token(), key="pay")
@@ -189,7 +188,7 @@ async def pay_and_lose_response() -> None:
     fail_once("lost response")
 
 
-@program(agent, result="yes", ledger=["pay"], repeated=["look up payment"], signals=GO)
+@program(result="yes", ledger=["pay"], repeated=["look up payment"], signals=GO)
 async def step_resolves_unfinished_effect(ctx: Context) -> str:
     try:
         await ctx.once(pay_and_lose_response, key="pay")
@@ -205,7 +204,6 @@ async def time_out_once() -> None:
 
 
 @program(
-    agent,
     result="yes",
     ledger=["pay", 'ops <- "checking a payment"'],
     repeated=["look up payment"],
@@ -222,7 +220,7 @@ async def recovery_of_effect_is_skipped_on_resume(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["pay"], signals=GO)
+@program(result="yes", ledger=["pay"], signals=GO)
 async def step_sends_idempotency_key(ctx: Context) -> str:
     async def charge() -> None:
         if first_time(ctx.idempotency_key):
@@ -233,7 +231,7 @@ async def step_sends_idempotency_key(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["pay"], signals=GO)
+@program(result="yes", ledger=["pay"], signals=GO)
 async def step_with_token_reads_idempotency_key(ctx: Context) -> str:
     """The provider discards duplicates by order, and the key only serves as a request ID."""
 
@@ -248,21 +246,21 @@ async def read_setting(name: str, key: str = "default") -> str:
     return await work(f"read {name} from {key}")
 
 
-@program(agent, result="read a from default ok", ledger=["read a from default"], signals=GO)
+@program(result="read a from default ok", ledger=["read a from default"], signals=GO)
 async def function_with_optional_parameter_named_key(ctx: Context) -> str:
     setting = await ctx.step(read_setting, "a", key="setting")
     await ctx.wait("go")
     return setting
 
 
-@program(agent, result="read a from b ok", ledger=["read a from b"], signals=GO)
+@program(result="read a from b ok", ledger=["read a from b"], signals=GO)
 async def function_with_bound_parameter_named_key(ctx: Context) -> str:
     setting = await ctx.step(read_setting, "a", "b", key="setting")
     await ctx.wait("go")
     return setting
 
 
-@program(agent, result="yes", ledger=['user <- "hello"'], signals=GO)
+@program(result="yes", ledger=['user <- "hello"'], signals=GO)
 async def same_send_twice_with_one_key(ctx: Context) -> str:
     for _ in range(2):
         await ctx.send("user", "hello", key="greeting")

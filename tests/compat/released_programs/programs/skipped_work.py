@@ -24,21 +24,21 @@ async def build(target: str = "app") -> None:
     child_runs(f"build {target}")
 
 
-@program(agent, result="deploy ok", ledger=["child build app", "deploy"])
+@program(agent=agent, result="deploy ok", ledger=["child build app", "deploy"])
 async def child_unless_built(ctx: Context) -> str:
     if not world.has("child build app"):
         await ctx.call(build)
     return await ctx.step(work, "deploy")
 
 
-@program(agent, result="done", ledger=["child build app"])
+@program(agent=agent, result="done", ledger=["child build app"])
 async def child_unless_built_then_return(ctx: Context) -> str:
     if not world.has("child build app"):
         await ctx.call(build)
     return "done"
 
 
-@program(agent, result="deploy ok", ledger=["child build app", "deploy"], signals=GO)
+@program(agent=agent, result="deploy ok", ledger=["child build app", "deploy"], signals=GO)
 async def child_unless_built_then_commitments(ctx: Context) -> str:
     if not world.has("child build app"):
         await ctx.call(build)
@@ -46,7 +46,7 @@ async def child_unless_built_then_commitments(ctx: Context) -> str:
     return await ctx.once(act, "deploy", key="deploy")
 
 
-@program(agent, result="done", ledger=["child build a", "child build b"])
+@program(agent=agent, result="done", ledger=["child build a", "child build b"])
 async def children_for_missing_targets(ctx: Context) -> str:
     for target in "ab":
         if not world.has(f"child build {target}"):
@@ -54,7 +54,7 @@ async def children_for_missing_targets(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def cache_skips_paid_step(ctx: Context) -> str:
     if "answer" not in world.state:
         world.state["answer"] = await ctx.step(ask, "a")
@@ -62,7 +62,7 @@ async def cache_skips_paid_step(ctx: Context) -> str:
     return world.state["answer"]
 
 
-@program(agent, result="re: b", ledger=["ask a", "ask b", 'user <- "re: b"'], signals=GO)
+@program(result="re: b", ledger=["ask a", "ask b", 'user <- "re: b"'], signals=GO)
 async def cache_skips_one_of_two_steps(ctx: Context) -> str:
     if "outline" not in world.state:
         world.state["outline"] = await ctx.step(ask, "a")
@@ -72,7 +72,7 @@ async def cache_skips_one_of_two_steps(ctx: Context) -> str:
     return text
 
 
-@program(agent, result="yes", ledger=["download"], optional=["read cache"], signals=GO)
+@program(result="yes", ledger=["download"], optional=["read cache"], signals=GO)
 async def cache_selects_other_step(ctx: Context) -> str:
     async def read_cache() -> str:
         return await work("read cache")
@@ -84,7 +84,7 @@ async def cache_selects_other_step(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="done", ledger=["copy a", "copy b", 'log <- "a"', 'log <- "b"'])
+@program(result="done", ledger=["copy a", "copy b", 'log <- "a"', 'log <- "b"'])
 async def loop_over_remaining_files(ctx: Context) -> str:
     for file in sorted(world.state.setdefault("inbox", {"a", "b"})):
         await ctx.step(work, f"copy {file}")
@@ -94,7 +94,7 @@ async def loop_over_remaining_files(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="done", ledger=["ask a", "ask b", "board a = *", "board b = *"])
+@program(result="done", ledger=["ask a", "ask b", "board a = *", "board b = *"])
 async def loop_over_remaining_rows_with_sleeps(ctx: Context) -> str:
     for row in sorted(world.state.setdefault("pending", {"a", "b"})):
         await ctx.board.named("status").set(row, await ctx.step(ask, row))
@@ -103,7 +103,7 @@ async def loop_over_remaining_rows_with_sleeps(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="yes", ledger=['user <- "hello"', "board greeted = true"], signals=GO)
+@program(result="yes", ledger=['user <- "hello"', "board greeted = true"], signals=GO)
 async def flag_skips_send_and_board_write(ctx: Context) -> str:
     if "greeted" not in world.state:
         await ctx.send("user", "hello")
@@ -112,7 +112,7 @@ async def flag_skips_send_and_board_write(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["ask a"], optional=["warm up"], signals=GO)
+@program(result="yes", ledger=["ask a"], optional=["warm up"], signals=GO)
 async def step_only_on_resume(ctx: Context) -> str:
     if not first_time("execution"):
         await ctx.step(work, "warm up")
@@ -120,7 +120,7 @@ async def step_only_on_resume(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["write"], repeated=["clean up"], signals=GO)
+@program(result="yes", ledger=["write"], repeated=["clean up"], signals=GO)
 async def cleanup_only_in_retries(ctx: Context) -> str:
     if ctx.attempt > 1:
         await ctx.step(work, "clean up")
@@ -130,7 +130,7 @@ async def cleanup_only_in_retries(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="yes", ledger=["ask a", "ask b", "ask c"], signals=GO)
+@program(result="yes", ledger=["ask a", "ask b", "ask c"], signals=GO)
 async def order_of_steps_varies(ctx: Context) -> str:
     """As in a loop over a set, whose order differs between processes."""
     for prompt in "abc" if first_time("execution") else "cab":
@@ -138,7 +138,7 @@ async def order_of_steps_varies(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["mail a", "mail b", 'a <- "hi"', 'b <- "hi"'], signals=GO)
+@program(result="yes", ledger=["mail a", "mail b", 'a <- "hi"', 'b <- "hi"'], signals=GO)
 async def order_of_actions_varies(ctx: Context) -> str:
     for user in "ab" if first_time("execution") else "ba":
         await ctx.once(act, f"mail {user}", key=user)
@@ -146,7 +146,7 @@ async def order_of_actions_varies(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="done", ledger=["export", 'user <- "ready"'])
+@program(result="done", ledger=["export", 'user <- "ready"'])
 async def early_return_if_finished(ctx: Context) -> str:
     if "finished" in world.state:
         return "done"
@@ -157,14 +157,14 @@ async def early_return_if_finished(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="fetch ok", ledger=["fetch"])
+@program(result="fetch ok", ledger=["fetch"])
 async def sleep_until_ready(ctx: Context) -> str:
     if first_time("not ready"):
         await ctx.sleep(minutes(1))
     return await ctx.step(work, "fetch")
 
 
-@program(agent, result="yes", ledger=["create account"], signals=GO)
+@program(result="yes", ledger=["create account"], signals=GO)
 async def effect_unless_done_before_signal(ctx: Context) -> str:
     """The resume passes over the effect, and reaches the recorded wait with no call in between."""
     if not world.has("create account"):
@@ -172,7 +172,7 @@ async def effect_unless_done_before_signal(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="ship ok", ledger=["pay", "ship"], may_stop=True)
+@program(result="ship ok", ledger=["pay", "ship"], may_stop=True)
 async def effect_unless_done_before_new_effect(ctx: Context) -> str:
     if not world.has("pay"):
         await ctx.once(act, "pay", key="pay")
@@ -180,7 +180,7 @@ async def effect_unless_done_before_new_effect(ctx: Context) -> str:
     return await ctx.once(act, "ship", key="ship")
 
 
-@program(agent, result="ship ok", ledger=["ship"], signals=GO, may_stop=True)
+@program(result="ship ok", ledger=["ship"], signals=GO, may_stop=True)
 async def signal_unless_approved(ctx: Context) -> str:
     if "approved" not in world.state:
         world.state["approved"] = await ctx.wait("go")

@@ -23,7 +23,7 @@ agent = Agent()
 GO = [("go", "yes")]
 
 
-@program(agent, result="quote ok", ledger=["quote", "pay", 'user <- "paid"'], signals=GO)
+@program(result="quote ok", ledger=["quote", "pay", 'user <- "paid"'], signals=GO)
 def plain_handler(ctx: TaskContext) -> str:
     quote = ctx.step(work_blocking, "quote")
     ctx.wait("go")
@@ -36,21 +36,21 @@ def plain_handler(ctx: TaskContext) -> str:
     return quote
 
 
-@program(agent, result="yes", ledger=["board seen = *"], repeated=["read"], signals=GO)
+@program(result="yes", ledger=["board seen = *"], repeated=["read"], signals=GO)
 def plain_handler_with_time_and_token(ctx: TaskContext) -> str:
     ctx.step(work_blocking, "read", auth=token())
     ctx.board.named("status").set("seen", now())
     return ctx.wait("go")
 
 
-@program(agent, result="done", repeated=['log <- "attempt *"'])
+@program(result="done", repeated=['log <- "attempt *"'])
 def plain_handler_with_attempt_in_send(ctx: TaskContext) -> str:
     ctx.send("log", f"attempt {ctx.attempt}")
     fail_once()
     return "done"
 
 
-@program(agent, result=2, ledger=["plan", "page 0", "page 1"])
+@program(result=2, ledger=["plan", "page 0", "page 1"])
 def plain_handler_with_checkpoint(ctx: TaskContext) -> int:
     first = ctx.checkpoint_json(0)
     ctx.step(work_blocking, "plan")
@@ -68,7 +68,7 @@ def upload() -> str:
     return work_blocking("upload")
 
 
-@program(agent, result="yes", ledger=["upload", 'ops <- "failed"'], signals=GO)
+@program(result="yes", ledger=["upload", 'ops <- "failed"'], signals=GO)
 def plain_handler_reports_error(ctx: TaskContext) -> str:
     try:
         ctx.step(upload)
@@ -83,7 +83,7 @@ async def compile_sources() -> None:
     child_runs("compile")
 
 
-@program(agent, result="link ok", ledger=["child compile", "link"])
+@program(agent=agent, result="link ok", ledger=["child compile", "link"])
 def plain_handler_skips_child(ctx: TaskContext) -> str:
     if not world.has("child compile"):
         ctx.call(compile_sources)
@@ -91,7 +91,7 @@ def plain_handler_skips_child(ctx: TaskContext) -> str:
 
 
 # The threads of a pool outlive a simulated crash, so their calls can appear more than once.
-@program(agent, result=["a ok", "b ok", "c ok"], repeated=["a", "b", "c"], signals=GO)
+@program(result=["a ok", "b ok", "c ok"], repeated=["a", "b", "c"], signals=GO)
 def steps_in_thread_pool(ctx: TaskContext) -> list[str]:
     with ThreadPoolExecutor(2) as pool:
         pages = list(pool.map(lambda page: ctx.step(work_blocking, page), "abc"))
@@ -99,9 +99,7 @@ def steps_in_thread_pool(ctx: TaskContext) -> list[str]:
     return pages
 
 
-@program(
-    agent, result="yes", ledger=['out <- "a ok"', 'out <- "b ok"'], repeated=["a", "b"], signals=GO
-)
+@program(result="yes", ledger=['out <- "a ok"', 'out <- "b ok"'], repeated=["a", "b"], signals=GO)
 def sends_in_thread_pool(ctx: TaskContext) -> str:
     def forward(page: str) -> None:
         ctx.send("out", ctx.step(work_blocking, page))
@@ -111,7 +109,7 @@ def sends_in_thread_pool(ctx: TaskContext) -> str:
     return ctx.wait("go")
 
 
-@program(agent, result=["a ok", "b ok"], ledger=["a", "b"], signals=GO)
+@program(result=["a ok", "b ok"], ledger=["a", "b"], signals=GO)
 async def lambdas_run_in_threads(ctx: Context) -> list[str]:
     first = await ctx.step(lambda: asyncio.to_thread(work_blocking, "a"))
     second = await ctx.step(lambda: asyncio.to_thread(work_blocking, "b"))
@@ -119,7 +117,7 @@ async def lambdas_run_in_threads(ctx: Context) -> list[str]:
     return [first, second]
 
 
-@program(agent, result="a ok", ledger=["a"], signals=GO)
+@program(result="a ok", ledger=["a"], signals=GO)
 async def to_thread_with_key(ctx: Context) -> str:
     page = await ctx.step(asyncio.to_thread, work_blocking, "a", auth=token(), key="a")
     await ctx.wait("go")

@@ -22,7 +22,7 @@ async def chat(history: list[str], prompt: str) -> list[str]:
     return history
 
 
-@program(agent, result=["a", "re: a", "b", "re: b"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["a", "re: a", "b", "re: b"], ledger=["ask a", "ask b"], signals=GO)
 async def step_appends_and_returns_list(ctx: Context) -> list[str]:
     history: list[str] = []
     for prompt in "ab":
@@ -31,7 +31,7 @@ async def step_appends_and_returns_list(ctx: Context) -> list[str]:
     return history
 
 
-@program(agent, result=["a", "re: a", "b", "re: b"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["a", "re: a", "b", "re: b"], ledger=["ask a", "ask b"], signals=GO)
 async def step_appends_to_list(ctx: Context) -> list[str]:
     history: list[str] = []
     for prompt in "ab":
@@ -45,7 +45,7 @@ async def send_request(request: dict[str, Any]) -> str:
     return await ask(request.pop("prompt"))
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def step_changes_dict_that_is_discarded(ctx: Context) -> str:
     answer = await ctx.step(send_request, {"prompt": "a"})
     await ctx.wait("go")
@@ -57,7 +57,7 @@ async def connect(options: dict[str, Any]) -> str:
     return await work("connect")
 
 
-@program(agent, result="connect ok", ledger=["connect"], signals=GO)
+@program(result="connect ok", ledger=["connect"], signals=GO)
 async def step_stores_object_in_dict(ctx: Context) -> str:
     status = await ctx.step(connect, {"host": "db"})
     await ctx.wait("go")
@@ -70,7 +70,7 @@ async def median(numbers: list[int]) -> int:
     return numbers[len(numbers) // 2]
 
 
-@program(agent, result=[2, 6], ledger=["median"], signals=GO)
+@program(result=[2, 6], ledger=["median"], signals=GO)
 async def step_sorts_list(ctx: Context) -> list[int]:
     numbers = [3, 1, 2]
     middle = await ctx.step(median, numbers)
@@ -78,7 +78,7 @@ async def step_sorts_list(ctx: Context) -> list[int]:
     return [middle, sum(numbers)]
 
 
-@program(agent, result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
 async def closure_appends_to_captured_list(ctx: Context) -> list[str]:
     timings: list[int] = []
 
@@ -95,7 +95,7 @@ async def reply_to(history: list[str]) -> str:
     return await ask(history[-1])
 
 
-@program(agent, result=["a", "re: a", "re: re: a"], ledger=["ask a", "ask re: a"])
+@program(result=["a", "re: a", "re: re: a"], ledger=["ask a", "ask re: a"])
 async def handler_appends_between_steps(ctx: Context) -> list[str]:
     history = ["a"]
     for _ in range(2):
@@ -124,14 +124,14 @@ async def describe(order: Order) -> str:
     return await ask(order.item)
 
 
-@program(agent, result="check tea ok", repeated=["check tea"], signals=GO)
+@program(result="check tea ok", repeated=["check tea"], signals=GO)
 async def generated_field_in_step(ctx: Context) -> str:
     stock = await ctx.step(check_stock, Order(item="tea"))
     await ctx.wait("go")
     return stock
 
 
-@program(agent, result="re: tea", ledger=["ask tea"], signals=GO)
+@program(result="re: tea", ledger=["ask tea"], signals=GO)
 async def generated_field_in_paid_step(ctx: Context) -> str:
     text = await ctx.step(describe, Order(item="tea"))
     await ctx.wait("go")
@@ -143,7 +143,7 @@ async def store(order: Order) -> uuid.UUID:
     return order.id
 
 
-@program(agent, result=True, repeated=["store"])
+@program(result=True, repeated=["store"])
 async def step_returns_generated_field(ctx: Context) -> bool:
     """The handler goes on to use the ID of its own object, so that ID must have been stored."""
     order = Order(item="tea")
@@ -152,20 +152,20 @@ async def step_returns_generated_field(ctx: Context) -> bool:
     return stored_id == order.id
 
 
-@program(agent, result=2, repeated=["store"], signals=GO)
+@program(result=2, repeated=["store"], signals=GO)
 async def models_differ_only_in_generated_field(ctx: Context) -> int:
     ids = {await ctx.step(store, Order(item="tea")) for _ in range(2)}
     await ctx.wait("go")
     return len(ids)
 
 
-@program(agent, result="yes", repeated=['events <- {"name": "started", "at": *}'], signals=GO)
+@program(result="yes", repeated=['events <- {"name": "started", "at": *}'], signals=GO)
 async def generated_field_in_publish(ctx: Context) -> str:
     await ctx.publish("events", Event("started"))
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=['board last = {"name": "started", "at": *}'], signals=GO)
+@program(result="yes", ledger=['board last = {"name": "started", "at": *}'], signals=GO)
 async def generated_field_on_board(ctx: Context) -> str:
     await ctx.board.named("status").set("last", Event("started"))
     return await ctx.wait("go")
@@ -177,7 +177,7 @@ async def ship(order: Order) -> str:
     return order.item
 
 
-@program(agent, result="tea", ledger=["child ship tea"])
+@program(agent=agent, result="tea", ledger=["child ship tea"])
 async def generated_field_in_child(ctx: Context) -> str:
     return await ctx.call(ship, Order(item="tea"))
 
@@ -186,7 +186,7 @@ async def new_order() -> Order:
     return Order(item="tea")
 
 
-@program(agent, result="tea", ledger=["pay *", "child ship tea"])
+@program(agent=agent, result="tea", ledger=["pay *", "child ship tea"])
 async def generated_field_from_step(ctx: Context) -> str:
     order = await ctx.step(new_order)
     await ctx.once(act, f"pay {order.id}", key=str(order.id))
@@ -197,7 +197,7 @@ async def submit_order(client: Client) -> Any:
     return await generated_field_in_payload.submit(Order(item="tea"))
 
 
-@program(agent, result="re: tea", ledger=["pay *", "ask tea"], signals=GO, start=submit_order)
+@program(result="re: tea", ledger=["pay *", "ask tea"], signals=GO, start=submit_order)
 async def generated_field_in_payload(ctx: Context, order: Order) -> str:
     text = await ctx.step(describe, order)
     await ctx.once(act, f"pay {order.id}", key=str(order.id))
@@ -212,7 +212,7 @@ async def submit_order_without_id(client: Client) -> Any:
     return field_missing_from_payload.handle(task.task_id)
 
 
-@program(agent, result="yes", repeated=["check tea"], signals=GO, start=submit_order_without_id)
+@program(result="yes", repeated=["check tea"], signals=GO, start=submit_order_without_id)
 async def field_missing_from_payload(ctx: Context, order: Order) -> str:
     await ctx.step(check_stock, order)
     return await ctx.wait("go")

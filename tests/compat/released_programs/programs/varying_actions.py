@@ -21,14 +21,14 @@ agent = Agent()
 GO = [("go", "yes")]
 
 
-@program(agent, result="done", ledger=["board seen = *"])
+@program(result="done", ledger=["board seen = *"])
 async def time_on_board(ctx: Context) -> str:
     await ctx.board.named("status").set("seen", now())
     await ctx.sleep(minutes(1))
     return "done"
 
 
-@program(agent, result="pay ok", ledger=["board seen = *", "ask a", "pay"], signals=GO)
+@program(result="pay ok", ledger=["board seen = *", "ask a", "pay"], signals=GO)
 async def time_on_board_before_commitments(ctx: Context) -> str:
     await ctx.step(ask, "a")
     await ctx.board.named("status").set("seen", now())
@@ -37,7 +37,7 @@ async def time_on_board_before_commitments(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="done", ledger=["board seen = *", "poll 0", "poll 1"])
+@program(result="done", ledger=["board seen = *", "poll 0", "poll 1"])
 async def time_on_board_in_a_loop(ctx: Context) -> str:
     for number in range(2):
         await ctx.board.named("status").set("seen", now())
@@ -46,7 +46,7 @@ async def time_on_board_in_a_loop(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="yes", ledger=['board phase = "finished at *"', "build"], signals=GO)
+@program(result="yes", ledger=['board phase = "finished at *"', "build"], signals=GO)
 async def time_in_phases_on_board(ctx: Context) -> str:
     board = ctx.board.named("status")
     await board.set("phase", f"started at {now()}")
@@ -57,7 +57,7 @@ async def time_in_phases_on_board(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="done", ledger=['board phase = "finished"'])
+@program(result="done", ledger=['board phase = "finished"'])
 async def time_on_board_before_a_constant(ctx: Context) -> str:
     board = ctx.board.named("status")
     await board.set("phase", f"started at {now()}")
@@ -67,7 +67,6 @@ async def time_on_board_before_a_constant(ctx: Context) -> str:
 
 
 @program(
-    agent,
     result=lambda attempt, ledger: f"board attempt = {attempt}" in ledger,
     ledger=["board attempt = *"],
 )
@@ -77,14 +76,14 @@ async def attempt_on_board(ctx: Context) -> int:
     return ctx.attempt
 
 
-@program(agent, result="done", repeated=["board attempt-* = true"])
+@program(result="done", repeated=["board attempt-* = true"])
 async def attempt_in_key_on_board(ctx: Context) -> str:
     await ctx.board.named("status").set(f"attempt-{ctx.attempt}", True)
     fail_once()
     return "done"
 
 
-@program(agent, result=1, ledger=['board visits = {"count": 1, "at": *}'], signals=GO)
+@program(result=1, ledger=['board visits = {"count": 1, "at": *}'], signals=GO)
 async def board_update_captures_time(ctx: Context) -> int:
     at = now()
     visits = await ctx.board.named("status").update(
@@ -94,26 +93,26 @@ async def board_update_captures_time(ctx: Context) -> int:
     return visits["count"]
 
 
-@program(agent, result="yes", ledger=["board started = *"], signals=GO)
+@program(result="yes", ledger=["board started = *"], signals=GO)
 async def time_in_compare_and_set(ctx: Context) -> str:
     await ctx.board.named("status").compare_and_set("started", 0, now())
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=['user <- "started at *"'], signals=GO)
+@program(result="yes", ledger=['user <- "started at *"'], signals=GO)
 async def time_in_send(ctx: Context) -> str:
     await ctx.send("user", f"started at {now()}")
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["ask a"], repeated=['log <- "alive at *"'], signals=GO)
+@program(result="yes", ledger=["ask a"], repeated=['log <- "alive at *"'], signals=GO)
 async def time_in_heartbeat_message(ctx: Context) -> str:
     await ctx.send("log", f"alive at {now()}")
     await ctx.step(ask, "a")
     return await ctx.wait("go")
 
 
-@program(agent, result="done", repeated=['log <- "a at *"', 'log <- "b at *"'])
+@program(result="done", repeated=['log <- "a at *"', 'log <- "b at *"'])
 async def time_in_sends_of_a_loop(ctx: Context) -> str:
     for phase in "ab":
         await ctx.send("log", f"{phase} at {now()}")
@@ -125,7 +124,7 @@ async def log(ctx: Context, text: str) -> None:
     await ctx.send("log", f"{text} at {now()}")
 
 
-@program(agent, result="yes", repeated=['log <- "begin at *"', 'log <- "end at *"'], signals=GO)
+@program(result="yes", repeated=['log <- "begin at *"', 'log <- "end at *"'], signals=GO)
 async def time_in_sends_of_a_helper(ctx: Context) -> str:
     await log(ctx, "begin")
     answer = await ctx.wait("go")
@@ -133,19 +132,19 @@ async def time_in_sends_of_a_helper(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="yes", ledger=['user <- "started at *"'], signals=GO)
+@program(result="yes", ledger=['user <- "started at *"'], signals=GO)
 async def time_in_send_with_key(ctx: Context) -> str:
     await ctx.send("user", f"started at {now()}", key="started")
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=['events <- {"at": *}'], signals=GO)
+@program(result="yes", ledger=['events <- {"at": *}'], signals=GO)
 async def time_in_publish_with_message_id(ctx: Context) -> str:
     await ctx.publish("events", {"at": now()}, message_id="started")
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", repeated=['events <- "started"'], signals=GO)
+@program(result="yes", repeated=['events <- "started"'], signals=GO)
 async def token_in_headers_of_publish(ctx: Context) -> str:
     await ctx.publish("events", "started", headers={"trace": token()})
     return await ctx.wait("go")
@@ -155,14 +154,14 @@ def reports_last_attempt(attempt: int, ledger: list[str]) -> bool:
     return any(line.endswith(f'"attempt {attempt}"') for line in ledger)
 
 
-@program(agent, result=reports_last_attempt, repeated=['log <- "attempt *"'])
+@program(result=reports_last_attempt, repeated=['log <- "attempt *"'])
 async def attempt_in_send(ctx: Context) -> int:
     await ctx.send("log", f"attempt {ctx.attempt}")
     fail_once()
     return ctx.attempt
 
 
-@program(agent, result=reports_last_attempt, ledger=["pay"], repeated=['events <- "attempt *"'])
+@program(result=reports_last_attempt, ledger=["pay"], repeated=['events <- "attempt *"'])
 async def attempt_in_publish_before_effect(ctx: Context) -> int:
     await ctx.publish("events", f"attempt {ctx.attempt}")
     await ctx.once(act, "pay", key="pay")
@@ -170,14 +169,14 @@ async def attempt_in_publish_before_effect(ctx: Context) -> int:
     return ctx.attempt
 
 
-@program(agent, result="yes", repeated=['log <- "attempt *"'], signals=GO)
+@program(result="yes", repeated=['log <- "attempt *"'], signals=GO)
 async def attempt_in_send_then_wait(ctx: Context) -> str:
     await ctx.send("log", f"attempt {ctx.attempt}")
     fail_once()
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=['ops <- "retrying"', "ask a"], signals=GO)
+@program(result="yes", ledger=['ops <- "retrying"', "ask a"], signals=GO)
 async def send_only_in_retries(ctx: Context) -> str:
     if ctx.attempt > 1:
         await ctx.send("ops", "retrying")
@@ -187,7 +186,7 @@ async def send_only_in_retries(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=['user <- "working on it"', "ask a"])
+@program(result="re: a", ledger=['user <- "working on it"', "ask a"])
 async def send_only_in_first_attempt(ctx: Context) -> str:
     if ctx.attempt == 1:
         await ctx.send("user", "working on it")
@@ -195,7 +194,7 @@ async def send_only_in_first_attempt(ctx: Context) -> str:
     return await ctx.step(ask, "a")
 
 
-@program(agent, result="done", ledger=["build", 'user <- "took *"'])
+@program(result="done", ledger=["build", 'user <- "took *"'])
 async def duration_in_last_send(ctx: Context) -> str:
     started = now()
     await ctx.step(work, "build")
@@ -211,7 +210,7 @@ async def answer_with(model: str, auth: str = "") -> str:
     return model
 
 
-@program(agent, result="small", ledger=["child small"], optional=["child large"])
+@program(agent=agent, result="small", ledger=["child small"], optional=["child large"])
 async def attempt_in_child(ctx: Context) -> str:
     model = await ctx.call(answer_with, "large" if ctx.attempt == 1 else "small")
     fail_once()
@@ -224,33 +223,33 @@ async def ask_specialist() -> str:
     raise PermanentError("no such model")
 
 
-@program(agent, result="small", ledger=["child small"], optional=["child specialist"])
+@program(agent=agent, result="small", ledger=["child small"], optional=["child specialist"])
 async def attempt_selects_type_of_child(ctx: Context) -> str:
     if ctx.attempt == 1:
         return await ctx.call(ask_specialist)
     return await ctx.call(answer_with, "small")
 
 
-@program(agent, result="large", ledger=["child large"])
+@program(agent=agent, result="large", ledger=["child large"])
 async def token_in_child(ctx: Context) -> str:
     return await ctx.call(answer_with, "large", token())
 
 
-@program(agent, result="large", ledger=["child large"])
+@program(agent=agent, result="large", ledger=["child large"])
 async def token_from_step_in_child(ctx: Context) -> str:
     model = await ctx.call(answer_with, "large", await ctx.step(token))
     ping()
     return model
 
 
-@program(agent, result="yes", repeated=["child warm-up"], signals=GO)
+@program(agent=agent, result="yes", repeated=["child warm-up"], signals=GO)
 async def token_in_background_child(ctx: Context) -> str:
     """Warming a cache twice is harmless."""
     await ctx.start(answer_with, "warm-up", token())
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["child audit"], signals=GO)
+@program(agent=agent, result="yes", ledger=["child audit"], signals=GO)
 async def token_in_last_child(ctx: Context) -> str:
     answer = await ctx.wait("go")
     await ctx.start(answer_with, "audit", token())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from agentnode import Agent, Context, minutes
+from agentnode import Context, minutes
 from tests.compat.released_programs.program import program
 from tests.compat.released_programs.world import (
     act,
@@ -18,18 +18,17 @@ from tests.compat.released_programs.world import (
     world,
 )
 
-agent = Agent()
 GO = [("go", "yes")]
 
 
-@program(agent, result="report ok", ledger=["report"], repeated=["log"])
+@program(result="report ok", ledger=["report"], repeated=["log"])
 async def time_in_step(ctx: Context) -> str:
     await ctx.step(work, "log", at=now())
     await ctx.sleep(minutes(1))
     return await ctx.step(work, "report")
 
 
-@program(agent, result="yes", repeated=["log"], signals=GO)
+@program(result="yes", repeated=["log"], signals=GO)
 async def time_in_step_before_signal(ctx: Context) -> str:
     await ctx.step(work, "log", at=now())
     return await ctx.wait("go")
@@ -40,13 +39,13 @@ async def append_to_log(at: int) -> int:
     return len(world.calls)  # the number of the new line
 
 
-@program(agent, result="yes", repeated=["log"], signals=GO)
+@program(result="yes", repeated=["log"], signals=GO)
 async def time_in_step_with_unused_outcome(ctx: Context) -> str:
     await ctx.step(append_to_log, now())
     return await ctx.wait("go")
 
 
-@program(agent, result="pay ok", ledger=["pay"], repeated=["read order"], signals=GO)
+@program(result="pay ok", ledger=["pay"], repeated=["read order"], signals=GO)
 async def token_in_step_before_effect(ctx: Context) -> str:
     await ctx.step(work, "read order", auth=token())
     receipt = await ctx.once(act, "pay", key="pay")
@@ -54,7 +53,7 @@ async def token_in_step_before_effect(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="re: a", ledger=["ask a"], repeated=["read"], signals=GO)
+@program(result="re: a", ledger=["ask a"], repeated=["read"], signals=GO)
 async def token_in_step_before_paid_step(ctx: Context) -> str:
     await ctx.step(work, "read", auth=token())
     answer = await ctx.step(ask, "a")
@@ -62,7 +61,7 @@ async def token_in_step_before_paid_step(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="yes", repeated=["read a", "read b"], signals=GO)
+@program(result="yes", repeated=["read a", "read b"], signals=GO)
 async def token_in_steps_of_a_loop(ctx: Context) -> str:
     auth = token()
     for page in "ab":
@@ -70,14 +69,14 @@ async def token_in_steps_of_a_loop(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(agent, result="yes", ledger=["read a"], repeated=["read b"], signals=GO)
+@program(result="yes", ledger=["read a"], repeated=["read b"], signals=GO)
 async def fencing_token_in_step(ctx: Context) -> str:
     await ctx.step(work, "read a")
     await ctx.step(work, "read b", fence=ctx.fencing_token)
     return await ctx.wait("go")
 
 
-@program(agent, result="done", ledger=['audit <- "started"'], repeated=["log"])
+@program(result="done", ledger=['audit <- "started"'], repeated=["log"])
 async def attempt_in_step_before_send(ctx: Context) -> str:
     await ctx.step(work, "log", attempt=ctx.attempt)
     await ctx.send("audit", "started")
@@ -85,20 +84,20 @@ async def attempt_in_step_before_send(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def time_in_paid_step_before_signal(ctx: Context) -> str:
     answer = await ctx.step(ask, "a", today=now())
     await ctx.wait("go")
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def time_in_paid_step_after_signal(ctx: Context) -> str:
     await ctx.wait("go")
     return await ctx.step(ask, "a", today=now())
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def time_from_step_in_paid_step(ctx: Context) -> str:
     today = await ctx.step(now)
     answer = await ctx.step(ask, "a", today=today)
@@ -106,7 +105,7 @@ async def time_from_step_in_paid_step(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def time_in_paid_step_with_key(ctx: Context) -> str:
     answer = await ctx.step(ask, "a", today=now(), key="draft")
     await ctx.wait("go")
@@ -118,13 +117,13 @@ async def ask_unless_overloaded(model: str) -> str:
     return await ask("a", model=model)
 
 
-@program(agent, result="re: a", ledger=["ask a", 'audit <- "asking"'])
+@program(result="re: a", ledger=["ask a", 'audit <- "asking"'])
 async def attempt_selects_model(ctx: Context) -> str:
     await ctx.send("audit", "asking")
     return await ctx.step(ask_unless_overloaded, "large" if ctx.attempt == 1 else "small")
 
 
-@program(agent, result="re: a", repeated=["ask a"], ledger=['board phase = "checking"'])
+@program(result="re: a", repeated=["ask a"], ledger=['board phase = "checking"'])
 async def attempt_raises_temperature(ctx: Context) -> str:
     """The author wants another answer in each attempt, because the first may fail validation."""
     answer = await ctx.step(ask, "a", temperature=ctx.attempt / 10)
@@ -133,7 +132,7 @@ async def attempt_raises_temperature(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], signals=GO)
+@program(result="re: a", ledger=["ask a"], signals=GO)
 async def closure_captures_token(ctx: Context) -> str:
     auth = token()
 
@@ -145,7 +144,7 @@ async def closure_captures_token(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
 async def lambdas_capture_time_in_a_loop(ctx: Context) -> list[str]:
     started, answers = now(), []
     for prompt in "ab":
@@ -154,7 +153,7 @@ async def lambdas_capture_time_in_a_loop(ctx: Context) -> list[str]:
     return answers
 
 
-@program(agent, result="re: a", ledger=["ask a", 'user <- "re: a"'])
+@program(result="re: a", ledger=["ask a", 'user <- "re: a"'])
 async def lambda_captures_attempt(ctx: Context) -> str:
     attempt = ctx.attempt
     answer = await ctx.step(lambda: ask("a", attempt=attempt))
@@ -163,7 +162,7 @@ async def lambda_captures_attempt(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], repeated=["read"], signals=GO)
+@program(result="re: a", ledger=["ask a"], repeated=["read"], signals=GO)
 async def closure_captures_token_after_repeated_step(ctx: Context) -> str:
     auth = token()
     await ctx.step(work, "read", auth=auth)
@@ -172,7 +171,7 @@ async def closure_captures_token_after_repeated_step(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="re: a", ledger=["ask a"], repeated=["log"])
+@program(result="re: a", ledger=["ask a"], repeated=["log"])
 async def closure_captures_time_after_step_with_new_outcome(ctx: Context) -> str:
     started = now()
     await ctx.step(append_to_log, started)
@@ -181,7 +180,7 @@ async def closure_captures_time_after_step_with_new_outcome(ctx: Context) -> str
     return answer
 
 
-@program(agent, result="read ok", repeated=["read"], signals=GO)
+@program(result="read ok", repeated=["read"], signals=GO)
 async def partial_binds_token(ctx: Context) -> str:
     page = await ctx.step(partial(work, auth=token()), "read")
     await ctx.wait("go")
@@ -196,7 +195,7 @@ class Session:
         return await ask(prompt, auth=self.auth)
 
 
-@program(agent, result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
+@program(result=["re: a", "re: b"], ledger=["ask a", "ask b"], signals=GO)
 async def method_of_object_with_token(ctx: Context) -> list[str]:
     session = Session()
     first = await ctx.step(session.complete, "a")
@@ -204,7 +203,7 @@ async def method_of_object_with_token(ctx: Context) -> list[str]:
     return [first, await ctx.step(session.complete, "b")]
 
 
-@program(agent, result="pay ok", ledger=["pay"], signals=GO)
+@program(result="pay ok", ledger=["pay"], signals=GO)
 async def time_in_effect(ctx: Context) -> str:
     receipt = await ctx.once(act, "pay", at=now(), key="pay")
     await ctx.wait("go")
@@ -212,7 +211,7 @@ async def time_in_effect(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="pay ok", ledger=["pay"], signals=GO)
+@program(result="pay ok", ledger=["pay"], signals=GO)
 async def effect_captures_token(ctx: Context) -> str:
     auth = token()
     receipt = await ctx.once("pay", lambda: act_idempotently("pay", auth=auth), repeatable=True)
@@ -220,7 +219,7 @@ async def effect_captures_token(ctx: Context) -> str:
     return receipt
 
 
-@program(agent, result="done", repeated=["alert"])
+@program(result="done", repeated=["alert"])
 async def attempt_in_key_of_effect(ctx: Context) -> str:
     """The author wants one alert for each attempt."""
     await ctx.once(act, "alert", key=f"alert-{ctx.attempt}")
@@ -228,7 +227,7 @@ async def attempt_in_key_of_effect(ctx: Context) -> str:
     return "done"
 
 
-@program(agent, result="yes", repeated=["log in"], signals=GO)
+@program(result="yes", repeated=["log in"], signals=GO)
 async def attempt_in_key_of_step(ctx: Context) -> str:
     await ctx.step(work, "log in", key=f"session-{ctx.attempt}")
     answer = await ctx.wait("go")
@@ -236,7 +235,7 @@ async def attempt_in_key_of_step(ctx: Context) -> str:
     return answer
 
 
-@program(agent, result="yes", ledger=["prepare"], signals=GO)
+@program(result="yes", ledger=["prepare"], signals=GO)
 async def time_in_timeout_and_sleep(ctx: Context) -> str:
     await ctx.step(work, "prepare")
     await ctx.sleep(60_000 - now() % 1_000)

@@ -1,0 +1,171 @@
+"""Unchanged programs keep the right results that they got on a release.
+
+The programs are in `released_programs/programs/`. To investigate a failure, and to update the
+record after adding or editing a program:
+
+    python -m tests.compat.released_programs -v NAME
+    python -m tests.compat.released_programs --record NAME
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agentnode import Context, PermanentError
+from tests.compat.released_programs.comparison import (
+    COMMITS,
+    read_record,
+    regressions,
+    right_on,
+    run_on,
+    summarize,
+)
+from tests.compat.released_programs.program import PROGRAMS
+from tests.compat.released_programs.runner import QUICK_STRIDE, Outcome, crash_names, run_program
+from tests.support.old_build import Build
+
+RECORD = read_record()
+TOPICS = sorted({program.topic for program in PROGRAMS.values()})
+
+
+def names_in(topic: str) -> list[str]:
+    return [name for name, program in PROGRAMS.items() if program.topic == topic]
+
+
+async def regressions_of(name: str, stride: int = 1) -> list[str]:
+    found = regressions(name, await run_program(name, stride), RECORD[name])
+    return [f"{name}, {line}" for line in found]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("topic", TOPICS)
+async def test_programs_keep_their_results_under_a_sample_of_faults(topic: str) -> None:
+    found = [line for name in names_in(topic) for line in await regressions_of(name, QUICK_STRIDE)]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("topic", TOPICS)
+async def test_programs_keep_their_results_under_every_fault(topic: str) -> None:
+    found = [line for name in names_in(topic) for line in await regressions_of(name)]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("topic", TOPICS)
+def test_the_record_matches_the_releases(
+    releases: dict[str, Build], topic: str, commit: str
+) -> None:
+    results = run_on(releases[commit], names_in(topic))
+    assert {name: summarize(outcomes) for name, outcomes in results.items()} == {
+        name: RECORD[name][commit] for name in names_in(topic)
+    }
+
+
+def test_the_record_lists_every_program() -> None:
+    assert RECORD.keys() == PROGRAMS.keys()
+    assert all(tuple(summaries) == COMMITS for summaries in RECORD.values())
+
+
+def test_a_fault_counts_if_either_release_was_right() -> None:
+    right, wrong = Outcome("right"), Outcome("wrong")
+    summaries = {
+        "old": summarize({"none": right, "outage 1": wrong, "outage 2": wrong}),
+        "new": summarize({"none": wrong, "outage 1": right, "outage 2": wrong}),
+    }
+    faults = "none", "outage 1", "outage 2", "a new crash point"
+    assert [right_on(summaries, fault) for fault in faults] == [["old"], ["new"], [], ["old"]]
+
+
+def test_only_the_exception_may_stop_and_nothing_may_go_wrong() -> None:
+    summaries = {"old": {"all except": []}}
+    ordinary, exception = "plain_handler", "signal_unless_approved"
+    assert regressions(ordinary, {"none": Outcome("stopped")}, summaries)
+    assert not regressions(exception, {"none": Outcome("stopped")}, summaries)
+    assert regressions(exception, {"none": Outcome("wrong")}, summaries)
+
+
+def test_a_ledger_may_repeat_only_what_is_harmless_or_was_lost() -> None:
+    program = replace(PROGRAMS["plain_handler"], ledger=["ask *", "pay"], repeated=["log"])
+    assert program.compare(["log", "ask a", "log", "pay"]) == ([], [])
+    assert program.compare(["ask a"]) == (["pay", "log"], [])
+    twice = ["log", "ask a", "ask a", "pay", "pay"]
+    assert program.compare(twice) == ([], ["ask a", "pay"])
+    assert program.compare(twice, unrecorded=["ask a"]) == ([], ["pay"])
+
+
+def test_the_name_of_a_crash_has_no_hash_or_task_id() -> None:
+    points = [
+        "before the cluster recorded the outcome of step 'ask:c627d6b8b978093b'",
+        "before the cluster recorded the outcome of step 'ask:0123456789abcdef'",
+        "after the cluster recorded the wait 'child t7 wait 1'",
+    ]
+    assert crash_names(points) == [
+        "crash before outcome of step ask",
+        "crash before outcome of step ask #2",
+        "crash after wait child wait 1",
+    ]
+
+
+# Planted breaks. Each takes a method of `Context` and returns its replacement.
+Method = Callable[..., Any]
+_numbers = itertools.count()
+
+
+def never_replays(method: Method) -> Method:
+    return lambda ctx, *args, **kwargs: method(ctx, *args, **kwargs, key=f"new-{next(_numbers)}")
+
+
+def repeats_in_retries(method: Method) -> Method:
+    return lambda ctx, *args, key, **kwargs: method(
+        ctx, *args, key=f"{key}-{ctx.attempt}", **kwargs
+    )
+
+
+def repeats_after_crashes(method: Method) -> Method:
+    return lambda ctx, *args: method(ctx, *args, key=f"{args}-{ctx.attempt}")
+
+
+def stops_in_retries(method: Method) -> Method:
+    def call(ctx: Context, *args: Any, **kwargs: Any) -> Any:
+        if ctx.attempt > 1:
+            raise PermanentError("the replay differs from the journal")
+        return method(ctx, *args, **kwargs)
+
+    return call
+
+
+def returns_another_value(method: Method) -> Method:
+    async def call(ctx: Context, *args: Any, **kwargs: Any) -> Any:
+        return f"not {await method(ctx, *args, **kwargs)}"
+
+    return call
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("method", "plant", "name", "symptom"),
+    [
+        ("step", never_replays, "same_step_twice_without_key", "none: "),
+        ("once", repeats_in_retries, "time_in_effect", "outage 2: "),
+        ("send", repeats_after_crashes, "receive_loop", "crash after outcome of send: "),
+        ("step", stops_in_retries, "cleanup_in_finally", "now stopped"),
+        ("wait", returns_another_value, "time_in_send_with_key", "the result is 'not yes'"),
+    ],
+)
+async def test_a_planted_break_is_caught(
+    monkeypatch: pytest.MonkeyPatch,
+    method: str,
+    plant: Callable[[Method], Method],
+    name: str,
+    symptom: str,
+) -> None:
+    assert not await regressions_of(name)
+    monkeypatch.setattr(Context, method, plant(getattr(Context, method)))
+    assert symptom in "\n".join(await regressions_of(name))
