@@ -1,0 +1,161 @@
+"""The handlers of the guides and examples, read from their files.
+
+A handler joins the search if it makes a durable call. Its arguments follow from its annotations,
+and the top-level functions that it passes to `ctx.step` or `ctx.once` are replaced by calls to the
+world. The tables below hold the exceptions."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from tests.edit_search.programs import Program, declaration, definitions, extract
+from tests.edit_search.source import FUNCTIONS, durable_method, has_durable_call
+from tests.support.pages import Page
+
+ROOT = Path(__file__).resolve().parents[2]
+
+_NEEDS_A_WORKFLOW = "it only runs as a node of a workflow"
+LEFT_OUT = {
+    "planner.look_into": _NEEDS_A_WORKFLOW,
+    "training.train": _NEEDS_A_WORKFLOW,
+    "desk.bank_event": "it only signals another task",
+    "desk.reply": "it starts a workflow",
+    "recommender.roll_out": "it reads the keys that the rest of its workflow writes",
+}
+
+# What pages assume without defining it.
+_ASSUMED = """
+import asyncio
+from agentnode import ApprovalRejectedError, Context, PermanentError, TaskContext
+"""
+_BANK = """
+class Bank:
+    def setdefault(self, idempotency_key, amount):
+        world.pay("order", amount, idempotency_key)
+charges = Bank()
+refunds = Bank()
+"""
+_CHAT = """
+from pydantic import BaseModel
+class Turn(BaseModel):
+    text: str
+    messages: list[dict]
+"""
+_OPENAI = """
+from types import SimpleNamespace as Object
+from contextlib import nullcontext as rate_limits
+def charge_usage(*arguments, **options):
+    pass
+async def chunks(text):
+    yield Object(choices=[Object(delta=Object(content=text))], usage=None)
+async def create(model, messages, stream=False, **options):
+    text = world.model(messages)
+    return chunks(text) if stream else Object(choices=[Object(message=Object(content=text))])
+llm = Object(chat=Object(completions=Object(create=create)))
+"""
+# By file: definitions that replace those of the file.
+_STAND_INS = {
+    "steps": f"""{_BANK}
+class Outbox:
+    def __contains__(self, address):
+        return world.has_mailed(address)
+outbox = Outbox()
+async def send_mail(address: str) -> str:
+    return world.mail(address)
+""",
+    "testing": _BANK,
+    "topics": _BANK,
+    "workflow-failures": "down = ()",
+    "chat": _CHAT,
+    "production": _CHAT,
+    "costs": _OPENAI,
+    "rate-limits": """
+async def ask_model(prompt: str) -> tuple[str, int]:
+    return world.model(prompt), 0
+""",
+    "orders": """
+def _book(order: str) -> str:
+    return world.pay(order)
+""",
+    "desk": """
+Message = dict
+class model:
+    async def ask(ctx, messages, **options):
+        async def call_model(messages: list) -> dict:
+            return {"content": world.model(messages)}
+        return await ctx.step(call_model, messages)
+    async def stream(ctx, messages):
+        return (await model.ask(ctx, messages))["content"]
+class shop:
+    async def status_of(client, order):
+        return "lost"
+    async def transfer(client, order, idempotency_key, reference):
+        world.pay(order, idempotency_key=idempotency_key)
+""",
+}
+_MESSAGES = [{"role": "user", "content": "I want tea"}]
+# By the annotation of a parameter.
+_ARGUMENTS: dict[str, Any] = {
+    "str": "tea",
+    "str | None": None,
+    "int": 2,
+    "list[str]": ["one", "one more"],
+    "list[dict]": _MESSAGES,
+    "Turn": {"text": "tea", "messages": _MESSAGES},
+    "Chat": {"messages": _MESSAGES},
+    "Case": {"orders": [10], "refund": 10},
+    "Order": {"customer": "ann", "cents": 100},
+}
+_SIGNALS = {"waits.ship": 40, "mailboxes.review": {"approved": True}}
+
+
+def programs() -> Iterator[Program]:
+    for stem, statements in _files():
+        for handler in statements:
+            # Mailbox agents never end, so they have no result to compare.
+            if declaration(handler) in (None, "mailbox"):
+                continue
+            if (name := f"{stem}.{handler.name}") in LEFT_OUT:
+                continue
+            defined = definitions([*ast.parse(_ASSUMED).body, *statements, handler])
+            defined |= _services(defined)
+            defined |= definitions(ast.parse(_STAND_INS.get(stem, "")).body)
+            text = extract(handler.name, defined)
+            if has_durable_call(ast.parse(text)):
+                signal = _SIGNALS.get(name, "yes")
+                yield Program(name, text, handler.name, _arguments(handler), signal)
+
+
+def _files() -> Iterator[tuple[str, list[Any]]]:
+    for path in [ROOT / "README.md", *sorted((ROOT / "docs" / "guides").glob("*.md"))]:
+        blocks = Page(str(path)).blocks("python")
+        yield path.stem, [node for block in blocks for node in ast.parse(block).body]
+    for path in sorted((ROOT / "examples").rglob("*.py")):
+        yield path.stem, ast.parse(path.read_text("utf-8")).body
+
+
+def _arguments(handler: Any) -> dict[str, Any]:
+    required = handler.args.args[: len(handler.args.args) - len(handler.args.defaults)]
+    return {
+        one.arg: _ARGUMENTS.get(ast.unparse(one.annotation)) for one in required if one.arg != "ctx"
+    }
+
+
+def _services(defined: dict[str, ast.stmt]) -> dict[str, ast.stmt]:
+    """Return replacements for the functions that handlers pass to steps and effects by name."""
+    found = {}
+    for function in defined.values():
+        local = {one.name for one in ast.walk(function) if isinstance(one, FUNCTIONS)}
+        prefix = "async " if isinstance(function, ast.AsyncFunctionDef) else ""
+        for call in ast.walk(function):
+            if (method := durable_method(call)) not in ("step", "once"):
+                continue
+            if isinstance(call.args[0], ast.Name) and (name := call.args[0].id) not in local:
+                service = "model" if method == "step" else name if name == "publish" else "pay"
+                body = f"return world.{service}(*values, *options.values())"
+                text = f"{prefix}def {name}(*values, **options) -> str: {body}"
+                found[name] = ast.parse(text).body[0]
+    return found
