@@ -108,7 +108,7 @@ def _parameters(function: Any) -> list[ast.arg]:
 
 def _rename(tree: ast.Module, old: set[str]) -> None:
     fields = {ast.Name: "id", ast.arg: "arg"} | dict.fromkeys(FUNCTIONS, "name")
-    for node in ast.walk(tree):
+    for node in _code(tree):
         if (field := fields.get(type(node))) and getattr(node, field) in old:
             setattr(node, field, f"new_{getattr(node, field)}")
 

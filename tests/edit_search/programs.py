@@ -59,7 +59,7 @@ def extract(handler: str, defined: dict[str, ast.stmt]) -> str:
         visited.add(name)
         node = copy.deepcopy(defined[name])
         if declaration(node):
-            node.decorator_list = [ast.parse("agent.task(retry=RETRY)", mode="eval").body]
+            node.decorator_list = [ast.parse("agent.task(**OPTIONS)", mode="eval").body]
             node.args.args.sort(key=lambda one: one.arg != "ctx")  # a `Registry` passes it last
         if isinstance(node, FUNCTIONS) and ast.get_docstring(node) and len(node.body) > 1:
             del node.body[0]

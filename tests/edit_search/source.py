@@ -15,7 +15,7 @@ from types import CodeType, ModuleType
 from typing import Any
 from zlib import crc32
 
-from agentnode import Agent, Retry
+from agentnode import Agent, Retry, days
 
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 BACKOFF_S = 5
@@ -150,7 +150,7 @@ def load(text: str, world: object) -> ModuleType:
     """Import instrumented source. All releases of all programs have the same module name."""
     code = _compiled(text)
     module = sys.modules[_MODULE] = ModuleType(_MODULE)
-    retry = Retry(3, backoff_initial_ms=BACKOFF_S * 1_000)
-    vars(module).update(__file__=code.co_filename, world=world, agent=Agent(), RETRY=retry)
+    options = {"retry": Retry(3, backoff_initial_ms=BACKOFF_S * 1_000), "retention_ms": days(7)}
+    vars(module).update(__file__=code.co_filename, world=world, agent=Agent(), OPTIONS=options)
     exec(code, vars(module))
     return module
