@@ -86,10 +86,14 @@ def _code(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _renames(tree: ast.Module, handler: str) -> Iterator[tuple[str, Change]]:
-    """The handler keeps its name, and tasks keep their parameters: stored tasks refer to both."""
+    """The handler keeps its name, and tasks keep their parameters: stored tasks refer to both.
+
+    Classes are not edited, so the names that they use stay too."""
     nodes = list(_code(tree))
     fixed = {"ctx", "_", handler}
     fixed.update(one.arg for node in nodes if is_handler(node) for one in _parameters(node))
+    classes = [node for node in tree.body if isinstance(node, ast.ClassDef)]
+    fixed.update(one.id for node in classes for one in ast.walk(node) if isinstance(one, ast.Name))
     functions = {node.name for node in nodes if isinstance(node, FUNCTIONS)} - fixed
     variables = {node.arg for node in nodes if isinstance(node, ast.arg)}
     variables.update(
@@ -108,7 +112,7 @@ def _parameters(function: Any) -> list[ast.arg]:
 
 def _rename(tree: ast.Module, old: set[str]) -> None:
     fields = {ast.Name: "id", ast.arg: "arg"} | dict.fromkeys(FUNCTIONS, "name")
-    for node in _code(tree):
+    for node in ast.walk(tree):
         if (field := fields.get(type(node))) and getattr(node, field) in old:
             setattr(node, field, f"new_{getattr(node, field)}")
 

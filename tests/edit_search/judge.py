@@ -36,7 +36,17 @@ def _action(event: Event) -> tuple[str, str]:
 
 
 def _actions(ledger: Ledger) -> Counter[tuple[str, str]]:
-    return Counter(map(_action, ledger.of_kind(*ACTIONS)))
+    return Counter(map(_action, _intended(ledger, *ACTIONS)))
+
+
+def _intended(ledger: Ledger, *kinds: str) -> list[Event]:
+    """Return one event for each call. Fresh runs are replayed too, and may repeat a call."""
+
+    def origin(event: Event) -> Hashable:
+        call = event.call
+        return (call.task, call.site, call.occurrence, _action(event)) if call else event.serial
+
+    return list({origin(event): event for event in ledger.of_kind(*kinds)}.values())
 
 
 def _was_delivered(event: Event, ledger: Ledger, before: int) -> bool:
@@ -80,9 +90,10 @@ def paid_twice(evidence: Evidence) -> Iterator[str]:
         lambda event: event.subject,
         lambda event: event.call.site,
     ]
-    trial, original, edited = (
-        [event for event in ledger.of_kind("model") if event.call]
-        for ledger in (evidence.trial, evidence.original, evidence.edited)
+    trial = [event for event in evidence.trial.of_kind("model") if event.call]
+    original, edited = (
+        [event for event in _intended(ledger, "model") if event.call]
+        for ledger in (evidence.original, evidence.edited)
     )
     for group in groupings:
         allowed = Counter(map(group, original)) | Counter(map(group, edited))
@@ -128,7 +139,7 @@ def rejected_action(evidence: Evidence) -> Iterator[str]:
         }
         is_ignored = about_it and not any(one.serial in shown for one in about_it)
         if is_ignored and _action(event) in needs_approval:
-            yield f"#{event.serial} is {event.kind} {event.subject}, rejected in #{about_it[0].serial}"
+            yield f"#{event.serial} ({event.kind}) was rejected in #{about_it[0].serial}"
 
 
 def unapproved_text(evidence: Evidence) -> Iterator[str]:

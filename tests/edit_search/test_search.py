@@ -1,0 +1,113 @@
+"""The edit search finds no fault in today's code, and finds the known faults of release 0.4.0."""
+
+import ast
+import os
+import re
+import subprocess
+import sys
+from fnmatch import fnmatchcase
+
+import pytest
+
+from tests.edit_search import documented, edits
+from tests.edit_search.search import Search, programs, sample
+from tests.edit_search.source import remove_files
+from tests.support.old_build import RELEASES, ROOT, extract, why_missing
+
+# An edit can delete the statement that awaits a call.
+pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+
+# Patterns of the lines that the search prints.
+RELEASED_FAULTS = {
+    "a raised limit pays a rejected refund": "rejected_action *.refund_with_limit/reject/*/raise:*",
+    "a renamed child runs again": "action_repeated *.fan_out/*/rename:fulfil",
+    "one key pays only the first order": "wrong_outcome *.loop_with_one_key/*/none",
+    "a lambda gets its neighbor's outcome": "wrong_outcome *.lambdas/*/delete:*+rename-variables",
+}
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _files():
+    yield
+    remove_files()
+
+
+async def assert_no_faults(verdicts):
+    faulty = [verdict async for verdict in verdicts if verdict.faults]
+    cases = "\n".join(verdict.case for verdict in faulty)
+    assert not faulty, f"{faulty[0]}\n\nRun one with `python -m tests.edit_search CASE`:\n{cases}"
+
+
+async def test_a_few_cases_have_no_fault():
+    corpus = [one for name, one in programs().items() if name.startswith("corpus.")]
+    await assert_no_faults(sample(corpus, len(corpus)))
+
+
+@pytest.mark.slow
+async def test_a_sample_has_no_fault():
+    await assert_no_faults(sample(list(programs().values()), 600))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3_600)
+@pytest.mark.parametrize("name", programs())
+async def test_no_case_has_a_fault(name):
+    await assert_no_faults(Search(programs()[name]).everything())
+
+
+@pytest.mark.slow
+async def test_every_program_completes_if_nothing_stops_it():
+    for program in programs().values():
+        ledger, _ = await Search(program).fresh_run("approve")
+        assert ledger.ending == "completed" or program.may_fail, (
+            f"{program.name}: {ledger}\nA handler of a guide or an example may need arguments or "
+            f"stand-ins in {documented.__file__}."
+        )
+
+
+def test_the_programs_come_from_guides_examples_and_the_generator():
+    assert {"tutorial.report", "desk.refund", "generated.0"} <= programs().keys()
+
+
+@pytest.mark.parametrize(
+    ("edit", "expected"),
+    [
+        ("rename:pay", "ctx.once(new_pay, order, key='refund')"),
+        ("rename:dollars", "if new_dollars > LIMIT"),
+        ("raise:*", "LIMIT = 200"),
+        ("flip:*", "if not dollars > LIMIT"),
+        ("rekey:*", "key='new-' + 'refund'"),
+        ("lambda:*", "ctx.once(lambda: pay(order), key='refund')"),
+        ("delete:*", "dollars = 150 pass return"),
+        ("swap:*", "key='refund') if dollars"),
+        ("add-effect:*", "key='added') return await ctx.once(pay"),
+        ("delete:*+rename-variables", "new_dollars = 150 pass return"),
+    ],
+)
+def test_an_edit_changes_the_source(edit, expected):
+    program = programs()["corpus.refund_with_limit"]
+    names = [name for name in Search(program).edits if fnmatchcase(name, edit)]
+    trees = filter(None, (edits.apply(program.text, program.handler, name) for name in names))
+    assert expected not in " ".join(program.text.split())
+    assert any(expected in " ".join(ast.unparse(tree).split()) for tree in trees)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_the_faults_of_a_release_are_found(tmp_path):
+    """The search gets every program of the corpus and every edit, and stops at each suspension."""
+    if why := why_missing(RELEASES["0.4.0"]):
+        pytest.skip(why)
+    old = extract(RELEASES["0.4.0"], tmp_path)
+    selection = ["all", "--programs", "corpus.*", "--stops", "suspend", "--show", "0"]
+    ended = subprocess.run(
+        [sys.executable, "-m", "tests.edit_search", *selection],
+        env={**os.environ, **old.variables, "PYTHONPATH": f"{old.root}{os.pathsep}{ROOT}"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert re.search(r"^faults: ", ended.stdout, re.MULTILINE), ended.stderr[-4_000:]
+    lines = ended.stdout.splitlines()
+    for fault, pattern in RELEASED_FAULTS.items():
+        assert any(fnmatchcase(line, pattern) for line in lines), f"not found: {fault}"
