@@ -73,10 +73,10 @@ def _changes(tree: ast.Module, handler: str) -> Iterator[tuple[str, Change]]:
 
 
 def _code(node: ast.AST) -> Iterator[ast.AST]:
-    """Walk a tree, except for its decorators, annotations and classes."""
+    """Walk a tree, except for classes and the signatures that stored tasks depend on."""
     yield node
     for name, value in ast.iter_fields(node):
-        if name not in ("decorator_list", "annotation", "returns"):
+        if name not in ("decorator_list", "annotation", "returns", "defaults"):
             for child in value if isinstance(value, list) else [value]:
                 if isinstance(child, ast.AST) and not isinstance(child, ast.ClassDef):
                     yield from _code(child)
