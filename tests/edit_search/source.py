@@ -10,6 +10,7 @@ import copy
 import functools
 import sys
 import tempfile
+import weakref
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
@@ -146,23 +147,16 @@ def remove_files() -> None:
     _compiled.cache_clear()
 
 
-class _Opaque:
-    """Keeps workers from analyzing the world's source, which is no part of the program."""
-
-    def __init__(self, target: object) -> None:
-        self._target = target
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._target, name)
-
-
 def load(text: str, world: object) -> ModuleType:
-    """Import instrumented source. All releases of all programs have the same module name."""
+    """Import instrumented source. All releases of all programs have the same module name.
+
+    Workers follow a handler's references to analyze its code. The proxy keeps them out of the
+    world, where they would find the ledger and the previous release."""
     code = _compiled(text)
     module = sys.modules[_MODULE] = ModuleType(_MODULE)
     options = {"retry": Retry(3, backoff_initial_ms=BACKOFF_S * 1_000), "retention_ms": days(7)}
     vars(module).update(
-        __file__=code.co_filename, world=_Opaque(world), agent=Agent(), OPTIONS=options
+        __file__=code.co_filename, world=weakref.proxy(world), agent=Agent(), OPTIONS=options
     )
     exec(code, vars(module))
     return module
