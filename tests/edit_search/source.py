@@ -86,16 +86,23 @@ class _Probes(ast.NodeTransformer):
         node.body.insert(0, ast.parse("world.iterate()").body[0])
         return node
 
-    def visit_Call(self, node: ast.Call) -> ast.AST:
-        method = durable_method(node)
-        if method is None:
+    def visit_Await(self, node: ast.Await) -> ast.AST:
+        if durable_method(node.value) in (None, "approve"):
             return self.generic_visit(node)
-        site = getattr(node, "site", 0)  # 0: inserted by an edit
-        begin = f"world.begin({site}, {method!r}, {self._names(node)}, locals(), {_details(node)})"
-        call = ast.unparse(self.generic_visit(node))
+        return self._probe(node.value, "world.leave(world.start({}), await {})")
+
+    def visit_Call(self, node: ast.Call) -> ast.AST:
+        if durable_method(node) is None:
+            return self.generic_visit(node)
         if any(isinstance(one, ast.AsyncFunctionDef) for one in self._functions):
-            return ast.parse(f"world.follow({begin}, {call})", mode="eval").body
-        return ast.parse(f"world.leave(world.start({begin}), {call})", mode="eval").body
+            return self._probe(node, "world.follow({}, {})")
+        return self._probe(node, "world.leave(world.start({}), {})")
+
+    def _probe(self, call: Any, template: str) -> ast.AST:
+        site, method = getattr(call, "site", 0), durable_method(call)  # 0: inserted by an edit
+        begin = f"world.begin({site}, {method!r}, {self._names(call)}, locals(), {_details(call)})"
+        text = template.format(begin, ast.unparse(self.generic_visit(call)))
+        return ast.parse(text, mode="eval").body
 
     def _names(self, call: ast.Call) -> list[str]:
         """Return the names that a call uses, directly or through a local function."""

@@ -9,6 +9,7 @@ import asyncio
 import dataclasses
 import inspect
 import itertools
+import weakref
 from collections import Counter
 from collections.abc import Awaitable
 from contextvars import ContextVar
@@ -141,7 +142,7 @@ class World:
         self, site: int, method: str, names: list[str], variables: dict[str, Any], **details: Any
     ) -> Call:
         """Describe a durable call that is about to be made."""
-        execution = _execution.get()
+        execution, outer = _execution.get(), _call.get()  # a call that has raised is still set
         call = Call(
             site,
             method,
@@ -150,7 +151,7 @@ class World:
             execution.release,
             execution.reached[site],
             tuple(sorted(_plain(variables[name] for name in names if name in variables))),
-            parent=_call.get(),
+            parent=outer if outer and outer.method == "step" else None,
             began_at=len(self.ledger.events),
             **details,
         )
@@ -159,30 +160,23 @@ class World:
         self._notify()
         return call
 
-    async def follow(self, call: Call, running: Awaitable[Any]) -> Any:
-        """Await a durable call, and record its outcome."""
-        _call.set(call)
-        try:
-            return self.leave(call, await running)
-        except ApprovalRejectedError as rejection:
-            self._end(call, f"rejection {rejection.reason}")
-            raise
-        finally:
-            _call.set(call.parent)
+    def follow(self, call: Call, running: Awaitable[Any]) -> Awaitable[Any]:
+        """Do what `start` and `leave` do, for an approval or a call that is awaited elsewhere."""
+        return _follow(weakref.proxy(self), call, running)  # see `source.load`
 
     def start(self, call: Call) -> Call:
-        """With `leave`, the form of `follow` for plain handlers."""
+        """Attribute what the world sees to this call, until `leave`."""
         _call.set(call)
         return call
 
     def leave(self, call: Call, value: Any) -> Any:
         _call.set(call.parent)
-        self._end(call, repr(value) if _is_plain(value) else type(value).__name__)
+        self.end(call, repr(value) if _is_plain(value) else type(value).__name__)
         if call.parent is None:
             self._may_fail(f"after {_describe(call)}", InjectedError)
         return value
 
-    def _end(self, call: Call, outcome: str) -> None:
+    def end(self, call: Call, outcome: str) -> None:
         call.outcome = outcome
         call.is_visible |= call.method in _VISIBLE_ON_RETURN
         call.ended_at = self.record("got", _describe(call), f"-> {outcome}", call=call).serial
@@ -191,6 +185,14 @@ class World:
     def _notify(self) -> None:
         if not self._loop.is_closed():  # the thread of a crashed handler can outlive the trial
             self._loop.call_soon_threadsafe(self.activity.set)
+
+
+async def _follow(world: World, call: Call, running: Awaitable[Any]) -> Any:
+    try:
+        return world.leave(world.start(call), await running)
+    except ApprovalRejectedError as rejection:
+        world.end(call, f"rejection {rejection.reason}")
+        raise
 
 
 def _describe(call: Call) -> str:
