@@ -78,7 +78,7 @@ def captured_values(function: Any, shared: Container[int]) -> dict[str, Any]:
     return {name: one for name, one in found.items() if _is_scalar(one) or id(one) not in shared}
 
 
-def plain_text(value: object) -> str:
+def plain_text(value: Any) -> str:
     """Return a text that depends on the plain data in a value. It is "null" if there is none."""
     try:
         return _ENCODER.encode(value)

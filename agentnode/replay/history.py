@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import Final
 
-from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.base.ports import Handover, JournalEntry, JournalState, JournalWrite
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
@@ -183,9 +183,10 @@ class History:
             if state is not JournalState.TIMED_OUT:
                 self.last_success = entry.number
 
-    def has_calls(self) -> bool:
-        """Return whether earlier runs have recorded anything about a call."""
-        return bool(self.slots or self.outcomes or self.unfinished_effects or self.asides)
+    def has_calls(self, left: Handover | None) -> bool:
+        """Return whether earlier runs have left anything about a call."""
+        is_recorded = self.slots or self.outcomes or self.unfinished_effects or self.asides
+        return bool(is_recorded or (left and left.wait_key))
 
     def slot(self, address: Address) -> Slot:
         """Return the slot with this address. It is created if the journal has none."""
@@ -208,7 +209,7 @@ class History:
         return summary_of(json.loads(record))[:_MAX_RAISED_CHARS]
 
     def dropped_calls(self) -> set[str]:
-        """Return the calls without an outcome whose failure or cancellation has ended an attempt."""
+        """Return the calls without an outcome whose failure or cancellation was dropped."""
         found = (one for one in self.slots.values() if one.dropped and not self.outcome(one))
         return {one.scope for one in found}
 

@@ -77,8 +77,7 @@ def _takes_key(call: Call) -> bool:
     )
     if code is None or "key" not in code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]:
         return False
-    at = code.co_varnames.index("key")
-    return at >= min(code.co_argcount, len(call.args) + is_method)
+    return "key" not in code.co_varnames[: min(code.co_argcount, len(call.args) + is_method)]
 
 
 def _key_parameter(call: Call) -> str:

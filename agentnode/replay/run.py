@@ -162,8 +162,7 @@ class Run:
             entries = [entry for entry in entries if not is_output(entry)]
         self.history.load(entries)
         await self._drop_failures_of_ended_attempt()
-        left = self.held.claim.handover
-        if self.source and left and (left.wait_key or self.history.has_calls()):
+        if self.source and self.history.has_calls(self.held.claim.handover):
             self.guard = Guard(self, entries)
             await self.guard.start()
             self.marker.is_deploy_marked = self.guard.past.deployed == self.marker.deploy
