@@ -129,7 +129,8 @@ def _thread_frames(frame: FrameType | None, outermost: FrameType | None) -> list
 
 
 def _outside_sdk(frames: Iterable[FrameType]) -> list[FrameType]:
-    return [one for one in frames if not code_of(one.f_code, one.f_globals).is_library]
+    codes = ((one, code_of(one.f_code, one.f_globals)) for one in frames)
+    return [one for one, code in codes if not (code.is_library or code.module == "functools")]
 
 
 def _is_in_generator(branch: Branch) -> bool:

@@ -335,14 +335,17 @@ class Guard:
         self._others.active.discard(visit)
         self._comparison.end(visit)
         call = visit.slot.scope
-        if visit.commits and not visit.is_new and call not in self.past.inserted:
-            position = self.past.commitments.get(call, 0) if self.change is None else 0
-            if any(self._verifier.unreached(position)):
-                own = self._run.branches.lineage_of(visit.origin.branch)
-                is_alone = self._run.branches.is_sequential
-                self._verifier.pass_over(
-                    position, lambda one: is_alone or one.hints.branch == own[0]
-                )
+        if not visit.commits or visit.is_new or call in self.past.inserted or self.change:
+            return
+        branches, branch = self._run.branches, visit.origin.branch
+
+        def is_behind(fact: Fact) -> bool:
+            if branches.is_sequential:
+                return True
+            is_own = fact.hints.branch == branch and branches.is_unique(branch)
+            return is_own and not any(one.origin.branch == branch for one in self._others.active)
+
+        self._verifier.pass_over(self.past.commitments.get(call, 0), is_behind)
 
     def must_confirm(self, visit: Visit) -> bool:
         """Return whether a call needs `confirm`."""

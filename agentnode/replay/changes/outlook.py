@@ -6,6 +6,7 @@ from functools import cached_property
 from types import FrameType
 
 from agentnode.replay import flow
+from agentnode.replay.arguments import inner_function
 from agentnode.replay.branches import THREAD, Branches
 from agentnode.replay.calls import Kind, wait_words
 from agentnode.replay.changes.comparison import Visit
@@ -33,6 +34,8 @@ class Outlook:
     def is_gone(self, fact: Fact) -> bool:
         """Return whether the run has probably left a record behind for good."""
         visit, program, ahead = self._visit, self._program, self._ahead
+        if fact.is_edited and self.wraps(fact):
+            return True
         if program is not None and ahead is not None and fact.hints.branch != THREAD:
             is_named = bool(fact.code) and UNNAMED not in fact.marks.flags
             for number, words in enumerate(_words_of(fact)):
@@ -44,6 +47,11 @@ class Outlook:
         # Every name of a loop lies ahead, so a decision gets the benefit of the doubt.
         is_bypassed = takes_another_path(fact.hints.site, visit.origin.site)
         return fact.is_refusal or (is_bypassed and (fact.is_edited or visit.commits))
+
+    def wraps(self, fact: Fact) -> bool:
+        """Return whether the new call's function calls that of a record, as a lambda around it."""
+        code = getattr(inner_function(self._visit.call.function), "__code__", None)
+        return code is not None and fact.function in code.co_names + code.co_freevars
 
     def has_key_ahead(self, fact: Fact) -> bool:
         """Return whether the code still spells out the key of a record."""

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
 
-from agentnode.replay.arguments import TARGET_CHARS, inner_function
+from agentnode.replay.arguments import TARGET_CHARS
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes import parking, verifier
 from agentnode.replay.changes.comparison import Comparison, Visit
@@ -127,8 +127,6 @@ class Readings:
     def describe(self, visit: Visit, blocking: Sequence[Fact], outlook: Outlook) -> Change:
         """Return the change for a new call that these records block."""
         gone = [one for one in blocking if outlook.is_gone(one)]
-        function = inner_function(visit.call.function)
-        called = getattr(getattr(function, "__code__", None), "co_names", ())
         own = visit.slot.hints or visit.slot.address.hints
         is_effect = visit.role in (Role.STEP, Role.EFFECT)
         alike = [
@@ -140,7 +138,7 @@ class Readings:
         ]
         for is_likely in (
             lambda one: one.role is Role.DECISION and visit.call.kind is Kind.WAIT,
-            lambda one: is_effect and one.function in (visit.function, *called),
+            lambda one: is_effect and (one.function == visit.function or outlook.wraps(one)),
             lambda one: is_effect and one in gone and one.hints.function == own.function,
             visit.has_arguments_of,
             lambda one: visit.commits and one in gone,
