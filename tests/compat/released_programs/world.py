@@ -11,9 +11,11 @@ import threading
 from dataclasses import dataclass
 from typing import Any
 
-from agentnode import SideEffectNotDoneError, current_context
+from agentnode import PermanentError, SideEffectNotDoneError, current_context
 from coord.integrations.usage import charge_usage
 from coord.testing import LocalCluster
+
+_MAX_CHILDREN = 4
 
 
 class OutageError(Exception):
@@ -97,6 +99,9 @@ def child_runs(text: str) -> None:
     """Add the calling task to the ledger, once for all its attempts."""
     if first_time(f"task {current_context().task_id}"):
         world.note(f"child {text}", is_effect=True)
+    # A parent that starts another child on every resume would otherwise never finish.
+    if sum(call.text.startswith("child ") for call in world.calls) > _MAX_CHILDREN:
+        raise PermanentError("the program has started too many children")
 
 
 async def work(text: str, seconds: float = 1, **ignored: object) -> str:
