@@ -32,9 +32,9 @@ QUICK_STRIDE = 5  # odd, so that it selects crashes both before and after writes
 _PAUSE_S = 300  # longer than the recovery from any fault
 _MAX_PAUSES = 6
 _LEASE_TTL_MS = 30_000
-# Filler words, quotes, hashes and task IDs in the description of a crash point.
+# Filler words, quotes, hashes, UUIDs and task IDs in the description of a crash point.
 _VOLATILE = re.compile(
-    r"""the cluster recorded|\bthe\b|['"]|:?\b[0-9a-f]{16,}\b|(?<=child )t\d+\b"""
+    r"""the cluster recorded|\bthe\b|['"]|:?\b[0-9a-f][0-9a-f-]{15,}\b|(?<=child )t\d+\b"""
 )
 
 
