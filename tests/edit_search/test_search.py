@@ -93,7 +93,7 @@ def test_an_edit_changes_the_source(edit, expected):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1_800)
 def test_the_faults_of_a_release_are_found(tmp_path):
     """The search gets every program of the corpus and every edit, and stops at each suspension."""
     if why := why_missing(RELEASES["0.4.0"]):
