@@ -33,6 +33,8 @@ from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.client.serializer.plain import plain_json
 
 MAX_KEY_BYTES: Final = 1_024
+CHILD: Final = "child "  # begins the name of the step that identifies a child
+APPROVAL: Final = "approve "  # begins the name of a request for approval
 _FOLLOW_UPS: Final = ("$task:", "$workflow:", "$reply", "$board:", "$approval:")
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
 
@@ -197,6 +199,11 @@ def is_decision(signals: Sequence[str]) -> bool:
     """Return whether a wait for these signals is the handler's own, and does not merely follow up
     on a child, a request, an approval or a board."""
     return any(not one.startswith(_FOLLOW_UPS) for one in signals)
+
+
+def step_word(function: str) -> str:
+    """Return the identifier with which a handler makes a step of this name."""
+    return "approve" if function.startswith(APPROVAL) else function.removeprefix(CHILD)
 
 
 def wait_words(signals: Sequence[str]) -> tuple[str, ...]:

@@ -92,10 +92,10 @@ def comes_after(later: Position, earlier: Position) -> bool:
     return False
 
 
-def names_ahead(
+def ahead_of(
     program: Program, branches: Branches, stack: Sequence[FrameType]
-) -> set[str] | None:
-    """Return the names that the run can still use after the call that `stack` is making, or None
+) -> Reach | None:
+    """Return what the run can still reach after the call that `stack` is making, or None
     if that is unknown, because a library's code is in between."""
     stacks = [stack]
     for task, branch in branches.tasks():
@@ -114,7 +114,7 @@ def names_ahead(
             for names, constants in (rest.later, rest.current)[: 1 + is_comprehension]:
                 reach.add_code(names, constants, frame.f_locals, frame.f_globals)
     reach.add(*program.whole.resumable)
-    return reach.names if stack and reach.is_complete else None
+    return reach if stack and reach.is_complete else None
 
 
 def _thread_frames(frame: FrameType | None, outermost: FrameType | None) -> list[FrameType]:

@@ -16,7 +16,7 @@ from agentnode.replay.arguments import (
     is_of_application,
 )
 from agentnode.replay.branches import Branches, Origin
-from agentnode.replay.calls import Call, Kind, name_of, wait_words
+from agentnode.replay.calls import Call, Kind, name_of, step_word, wait_words
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.marks import (
     AFTER_SAVE,
@@ -118,11 +118,8 @@ class Marker:
         )
 
     def _flags(self, call: Call) -> str:
-        if call.kind is Kind.WAIT:
-            words = wait_words(call.args)
-        else:
-            name = name_of(call.function)
-            words = ("approve",) if name.startswith("approve ") else (name,)
+        is_wait = call.kind is Kind.WAIT
+        words = wait_words(call.args) if is_wait else (step_word(name_of(call.function)),)
         flags = "" if any(one in self.names for one in words) else UNNAMED
         if self._saved_at:
             stack = flow.stack_of(self._branches)

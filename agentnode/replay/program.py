@@ -88,12 +88,13 @@ class Program:
 
 
 class Reach:
-    """What some code can reach. `names` are its identifiers, short texts and function names.
-    `behaviors` are the digests of its functions. `resumable` are the generators and special
-    methods among those, which can run without being named again."""
+    """What some code can reach. `names` are its identifiers and the names of its functions, and
+    `words` also has its short texts. `behaviors` are the digests of its functions. `resumable` are
+    the generators and special methods among those, which can run without being named again."""
 
     def __init__(self, program: Program, *, follows_data: bool = True) -> None:
         self.names: set[str] = set()
+        self.words: set[str] = set()
         self.behaviors: set[str] = set()
         self.objects: dict[int, object] = {}  # by their IDs, which this keeps valid
         self.resumable: list[FunctionType] = []
@@ -112,7 +113,7 @@ class Reach:
             value = self._todo.pop()
             if type(value) is str:
                 if self._follows_data and len(value) <= _MAX_NAME_CHARS:
-                    self._name(value)
+                    self._word(value)
             elif type(value) not in (int, float, bytes) and id(value) not in self.objects:
                 self.objects[id(value)] = value
                 self._follow(value)
@@ -131,14 +132,18 @@ class Reach:
             elif type(constant) in _CONTAINERS:
                 self.add_code((), constant, *scopes)  # type: ignore[arg-type]
             elif type(constant) is str and len(constant) <= _MAX_NAME_CHARS:
-                self._name(constant)
+                self._word(constant)
 
     def _name(self, name: str) -> None:
         self.names.add(name)
-        self._todo += self._attributes.pop(name, ())
+        self._word(name)
+
+    def _word(self, word: str) -> None:
+        self.words.add(word)
+        self._todo += self._attributes.pop(word, ())
 
     def _add_function(self, code: CodeType, *scopes: Mapping[str, Any]) -> None:
-        self.names.add(code.co_name)
+        self._name(code.co_name)
         self.behaviors.add(code_of(code, scopes[-1]).behavior)
         self.add_code((*code.co_names, *code.co_freevars), code.co_consts, *scopes)
 
@@ -164,7 +169,7 @@ class Reach:
 
     def _follow_function(self, function: FunctionType) -> None:
         code, names = function.__code__, function.__globals__
-        self.names.add(function.__name__)
+        self._name(function.__name__)
         self._todo.append(vars(function).get("__wrapped__"))
         if not self._program.is_application(str(names.get("__name__")), code.co_filename):
             return
@@ -193,7 +198,11 @@ class Reach:
                     self._add_function(frame.f_code, frame.f_globals)
             else:
                 members = object.__getattribute__(value, "__dict__")
-                self._todo += kind, members.get("__wrapped__")
+                wrapped = members.get("__wrapped__")
+                if type(wrapped) is FunctionType and kind.__module__.startswith("agentnode."):
+                    self._name(wrapped.__name__)  # another task has a program of its own
+                    return
+                self._todo += kind, wrapped
                 if self._is_application_class(kind):
                     self._offer(members)
         except (AttributeError, KeyError, RuntimeError, TypeError):
@@ -209,7 +218,7 @@ class Reach:
         """Follow attributes once some code names them. Python calls special methods itself."""
         for name, member in list(members.items()):
             is_special = type(member) is FunctionType and str(name).endswith("__")
-            is_named = is_special or name in self.names
+            is_named = is_special or name in self.words
             (self._todo if is_named else self._attributes[name]).append(member)
 
 

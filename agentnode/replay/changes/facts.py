@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import Final, Protocol
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
-from agentnode.replay.calls import Call, Kind, is_decision
+from agentnode.replay.calls import APPROVAL, CHILD, Call, Kind, is_decision
 from agentnode.replay.changes.verifier import Record, Role
 from agentnode.replay.hints import Hints
 from agentnode.replay.history import Aside, History
@@ -24,8 +24,6 @@ from agentnode.replay.marks import (
 from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import split_key
 
-CHILD: Final = "child "  # begins the name of the step that identifies a child
-APPROVAL: Final = "approve "  # begins the name of a request for approval
 _CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
 # The calls that follow up on a child, a request, an approval or a watch.
 _FOLLOW_UP: Final = re.compile(r"wait (child \S+ \w+ \d+$|\$(reply|approval):|board\.watch )")

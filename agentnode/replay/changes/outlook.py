@@ -8,13 +8,14 @@ from types import FrameType
 from agentnode.replay import flow
 from agentnode.replay.arguments import inner_function
 from agentnode.replay.branches import THREAD, Branches
-from agentnode.replay.calls import Kind, wait_words
+from agentnode.replay.calls import APPROVAL, Kind, step_word, wait_words
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.facts import APPROVAL, CHILD, Fact
+from agentnode.replay.changes.facts import Fact
 from agentnode.replay.changes.verifier import Role
 from agentnode.replay.hints import takes_another_path
 from agentnode.replay.marks import UNNAMED
-from agentnode.replay.program import Program
+from agentnode.replay.program import Program, Reach
+from coord.client.mailboxes.types import MAILBOX_SIGNAL
 
 
 class Outlook:
@@ -38,10 +39,11 @@ class Outlook:
             return True
         if program is not None and ahead is not None and fact.hints.branch != THREAD:
             is_named = bool(fact.code) and UNNAMED not in fact.marks.flags
-            for number, words in enumerate(_words_of(fact)):
-                was_there = (is_named and not number) or not program.whole.names.isdisjoint(words)
-                if was_there and ahead.isdisjoint(words):
-                    return True
+            names, labels = _words_of(fact)
+            if (is_named or names & program.whole.names) and not names & ahead.names:
+                return True
+            if labels & program.whole.words and not labels & ahead.words:
+                return True
         if fact.role is not Role.DECISION or not (ahead is None or self.is_in_loop):
             return False
         # Every name of a loop lies ahead, so a decision gets the benefit of the doubt.
@@ -55,25 +57,23 @@ class Outlook:
 
     def has_key_ahead(self, fact: Fact) -> bool:
         """Return whether the code still spells out the key of a record."""
-        return fact.has_key and fact.slot.key in (self._ahead or ())
+        return fact.has_key and self._ahead is not None and fact.slot.key in self._ahead.words
 
     @cached_property
     def _stack(self) -> list[FrameType]:
         return flow.stack_of(self._branches, self._visit.thread)
 
     @cached_property
-    def _ahead(self) -> set[str] | None:
+    def _ahead(self) -> Reach | None:
         program = self._program
-        return None if program is None else flow.names_ahead(program, self._branches, self._stack)
+        return None if program is None else flow.ahead_of(program, self._branches, self._stack)
 
 
-def _words_of(fact: Fact) -> list[tuple[str, ...]]:
-    """Return groups of names, of which the code needs one each to make a call. The flag UNNAMED is
-    about the first group."""
+def _words_of(fact: Fact) -> tuple[set[str], set[str]]:
+    """Return the identifiers, and the texts, of which the code needs one each to make a call."""
     address = fact.slot.address
     if address.kind is Kind.WAIT:
-        signals = (fact.entry.signal,) if address.named else tuple(address.identity.split("|"))
-        return [wait_words(signals), signals]
-    if fact.function.startswith(APPROVAL):
-        return [("approve",), (fact.function.removeprefix(APPROVAL),)]
-    return [(fact.function.removeprefix(CHILD),)]
+        signals = [fact.entry.signal] if address.named else address.identity.split("|")
+        return {*wait_words(signals)}, {one.removeprefix(MAILBOX_SIGNAL) for one in signals if one}
+    label = fact.function.removeprefix(APPROVAL)
+    return {step_word(fact.function)}, set() if label == fact.function else {label}

@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.arguments import changed_argument
-from agentnode.replay.calls import Kind
+from agentnode.replay.calls import APPROVAL, Kind
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.facts import APPROVAL, WAITS, Fact, is_commitment
+from agentnode.replay.changes.facts import WAITS, Fact, is_commitment
 from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.verifier import Role
 from agentnode.replay.history import History
