@@ -154,7 +154,7 @@ def returns_another_value(method: Method) -> Method:
     [
         ("step", never_replays, "same_step_twice_without_key", "none: "),
         ("once", repeats_in_retries, "time_in_effect", "outage 2: "),
-        ("send", repeats_after_crashes, "receive_loop", "crash after outcome of send: "),
+        ("send", repeats_after_crashes, "receive_loop", "crash before result of receive_loop: "),
         ("step", stops_in_retries, "cleanup_in_finally", "now stopped"),
         ("wait", returns_another_value, "time_in_send_with_key", "the result is 'not yes'"),
     ],
