@@ -46,8 +46,8 @@ def summarize(outcomes: Outcomes) -> Summary:
     """Return the record's entry for the outcomes of one program on one release."""
     right = [fault for fault, outcome in outcomes.items() if outcome.verdict == "right"]
     if "none" in right:
-        return {"all except": [fault for fault in outcomes if fault not in right]}
-    return {"only": right}
+        return {"all except": sorted(outcomes.keys() - right)}
+    return {"only": sorted(right)}
 
 
 def read_record() -> dict[str, dict[str, Summary]]:

@@ -80,6 +80,7 @@ def plain_handler_reports_error(ctx: TaskContext) -> str:
 
 @agent.task(retry=RETRY)
 async def compile_sources() -> None:
+    await asyncio.sleep(1)  # so that the child does not race with its parent's thread
     child_runs("compile")
 
 
@@ -104,7 +105,9 @@ def sends_in_thread_pool(ctx: TaskContext) -> str:
     def forward(page: str) -> None:
         ctx.send("out", ctx.step(work_blocking, page))
 
-    with ThreadPoolExecutor(2) as pool:
+    # With two threads, the order of the sends varies, and so does the outcome on 7790d73a.
+    # `order_of_actions_varies` covers that case reproducibly.
+    with ThreadPoolExecutor(1) as pool:
         list(pool.map(forward, "ab"))
     return ctx.wait("go")
 
