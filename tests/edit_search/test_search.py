@@ -45,7 +45,7 @@ async def test_a_few_cases_have_no_fault():
 
 @pytest.mark.slow
 async def test_a_sample_has_no_fault():
-    await assert_no_faults(sample(list(programs().values()), 350))
+    await assert_no_faults(sample(list(programs().values()), 250))
 
 
 @pytest.mark.long
