@@ -72,7 +72,9 @@ class ChildCall(Generic[R]):
                 f"ctx.call and ctx.start need feature level {CHILDREN_LEVEL}, and the cluster is"
                 " below it: upgrade every node, then run `coord cluster level raise`"
             )
-        self._token = await self._observe(self._drawing(), origin)
+        self._token = await self._observe(drawing := self._drawing(), origin)
+        if drawing.generated and self.kind.again is not None:  # a replay has restored them
+            self.kind = self.kind.again()
         self.ids.append(await self._step("start", self._submit))
         if not self.kind.hedge_after_ms:  # two copies would say everything twice
             chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
@@ -141,7 +143,9 @@ class ChildCall(Generic[R]):
         name is kept, so that a rename does not start the child again."""
         for alias in self.kind.aliases:
             call = self._drawing_as(alias)
-            if shortened(call.identity) in self._run.history.identities:
+            if not self._run.history.identities.isdisjoint(
+                map(shortened, (call.identity, call.former))
+            ):
                 return call
         return self._drawing_as(self.kind.name)
 

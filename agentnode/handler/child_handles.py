@@ -6,7 +6,9 @@ import asyncio
 import inspect
 from collections.abc import AsyncGenerator, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Generic, ParamSpec, Protocol, TypeVar
+from dataclasses import replace
+from functools import partial
+from typing import Any, Generic, ParamSpec, Protocol, TypeVar, cast
 
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.mistakes import not_a_function
@@ -95,7 +97,9 @@ def kind_of(function: Callee[..., R], args: Sequence[Any], kwargs: dict[str, Any
             f"{getattr(function, '__name__', function)!r} is neither a task nor a workflow:"
             " decorate it with @agent.task(), or run it in the handler with ctx.step"
         )
-    return function.as_child(*args, **kwargs)
+    describe = partial(function.as_child, *args, **kwargs)
+    kind: ChildKind[R] = replace(cast("Any", describe()), again=describe)
+    return kind
 
 
 async def start(run: Run, origin: Origin, kind: ChildKind[R]) -> ChildHandle[R]:

@@ -61,6 +61,10 @@ class ChildKind(Protocol[R_co]):
     def aliases(self) -> tuple[str, ...]:
         """Other names under which an earlier attempt may have recorded the call."""
 
+    @property
+    def again(self) -> Callable[[], Any] | None:
+        """Describes the call again, with the values that its arguments have by then."""
+
     def signal(self, child_id: str) -> str:
         """Return the name of the signal that the cluster sends when the child ends."""
 
@@ -91,6 +95,7 @@ class ChildTask(Generic[R]):
     hedge_after_ms: int = 0
     aliases: tuple[str, ...] = ()
     version: str = ""
+    again: Callable[[], Any] | None = None
 
     def __post_init__(self) -> None:
         spec = self.spec
@@ -172,6 +177,7 @@ class ChildWorkflow(Generic[R]):
     version: AppVersion | None = None
     pack: Pack = json_list
     retention_ms: int = 0
+    again: Callable[[], Any] | None = None
 
     def signal(self, child_id: str) -> str:
         return f"$workflow:{child_id}"

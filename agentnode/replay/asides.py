@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import threading
 from collections.abc import Callable, Sequence
 from types import FunctionType, MethodType
@@ -10,6 +11,7 @@ from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
+from agentnode.replay import snapshots
 from agentnode.replay.arguments import (
     captured_values,
     given_values,
@@ -19,7 +21,7 @@ from agentnode.replay.arguments import (
     plain_text,
 )
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.history import KEY_READ, Aside, History
+from agentnode.replay.history import KEY_READ, Aside
 from agentnode.replay.marks import hints_text
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.mutations import IMMUTABLE, Containers
@@ -32,11 +34,26 @@ from coord.client.mailboxes.types import MAILBOX_LABEL
 _CAPTURED = "captured "  # begins the name of a captured value
 
 
-def description_of(history: History, slot: Slot) -> JournalWrite | None:
-    """Return the aside with the hints of a wait or message, unless it needs or has one already."""
-    if slot.hints is None or Aside.CALL.key(slot) in history.asides:
-        return None
-    return Aside.CALL.item(slot, hints_text(slot.hints).encode())
+def before_call(run: Run, call: Call, slot: Slot, *, is_command: bool) -> list[JournalWrite]:
+    """Return the asides to write ahead of a call with hints or generated fields. If an earlier run
+    has made the call, its models get back the values that they had then, such as their IDs."""
+    history, items = run.history, []
+    recorded = slot.failure or history.outcome(slot)
+    # Without a checkpoint, the absence of hints says enough about a wait.
+    is_described = run.marker.checkpoint if call.kind is Kind.WAIT else is_command
+    if slot.hints and is_described and not recorded and Aside.CALL.key(slot) not in history.asides:
+        items.append(Aside.CALL.item(slot, hints_text(slot.hints).encode()))
+    if call.generated and recorded:
+        found = history.asides.get(Aside.GENERATED.key(slot, recorded.entry.fencing_token))
+        values = [] if found is None else json.loads(found.outcome)
+        for (model, name), (recorded_name, data) in zip(call.generated, values, strict=False):
+            if name == recorded_name and snapshots.is_complete(data):
+                vars(model)[name] = snapshots.restore(data, name, run.lost)
+    elif call.generated and run.held.claim.feature_level >= WAITS_LEVEL:
+        values = [[name, snapshots.snapshot(getattr(one, name))] for one, name in call.generated]
+        token = run.held.claim.fencing_token
+        items.append(Aside.GENERATED.item(slot, json.dumps(values).encode(), token))
+    return items
 
 
 def note_key_read(run: Run, step: Scope) -> None:

@@ -24,6 +24,7 @@ from agentnode.replay.identities import (
     Fields,
     GeneratedFieldError,
     all_fields,
+    generated_fields,
     given_fields,
     unless_generated,
     without_defaults,
@@ -60,6 +61,7 @@ class Call(NamedTuple):
     internal: bool = False  # made by the SDK, so it does not appear in traces
     in_thread: bool = False  # it was written as `ctx.step(asyncio.to_thread, function, ...)`
     former: str = ""  # the identity with generated fields, under which release 0.4.0 recorded it
+    generated: Sequence[tuple[Any, str]] = ()  # those fields, each with its model
     target: str = ""  # of a message or board write: see `arguments.target_mark`
 
     @property
@@ -143,7 +145,7 @@ def step_of(
     in_thread = function is asyncio.to_thread and key is None and bool(args) and callable(args[0])
     if in_thread:
         function, args = args[0], args[1:]
-    former = ""
+    former, generated = "", list[tuple[Any, str]]()
     if key is not None:
         name = identity = check_key(key)
     else:
@@ -153,9 +155,20 @@ def step_of(
         except GeneratedFieldError:
             name, identity = _identity(function, args, context, given_fields)
             former = _identity(function, args, context, without_defaults)[1]
+            generated = generated_fields([args, kwargs])
     returns, named = return_type(function, name), key is not None
     return Call(
-        Kind.STEP, identity, named, returns, function, args, kwargs, False, in_thread, former
+        Kind.STEP,
+        identity,
+        named,
+        returns,
+        function,
+        args,
+        kwargs,
+        False,
+        in_thread,
+        former,
+        generated,
     )
 
 

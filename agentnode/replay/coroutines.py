@@ -23,7 +23,7 @@ from agentnode.errors import (
 from agentnode.replay import timeouts
 from agentnode.replay.asides import (
     Given,
-    description_of,
+    before_call,
     given_to,
     keep_unread,
     recorded_changes,
@@ -133,15 +133,14 @@ class DurableCall:
             self._expired_at_start = [at for at, one in timers.items() if one.expired()]
         found, visit = run.begin(self._call, self._origin), None
         try:
-            if isinstance(found, Slot):
-                self._slot = found
-            else:
-                await self._choose(found)
+            self._slot = found if isinstance(found, Slot) else await self._choose(found)
             visit = run.enter(self._call, self._slot, self._origin, self._commits)
             if visit is not None:
                 await self._admit(visit)
             if self._slot.cancelled:
                 await self._expect_cancellation()
+            if self._slot.hints or self._call.generated:
+                self._write_asides()
             recorded = self._slot.failure or run.history.outcome(self._slot)
             perform = perform if run.services.hold is None else self._never
             work = perform() if recorded is None else self._replay(recorded, read)
@@ -162,6 +161,13 @@ class DurableCall:
         if self._timeouts_at_start:
             self._warn_of_unrecorded_timeout()
         return value
+
+    def _write_asides(self) -> None:
+        is_command = self._commits and self._call.kind is Kind.STEP
+        if items := before_call(self._run, self._call, self._slot, is_command=is_command):
+            self._run.journal.submit(
+                items, lambda _: None
+            )  # the call's own write reports a failure
 
     async def _never(self) -> Any:
         assert self._run.services.hold is not None
@@ -185,18 +191,19 @@ class DurableCall:
             value = await work
         except Exception:
             if guard.must_confirm(visit):
-                await guard.confirm(visit, None)
+                await guard.confirm(visit, None, has_failed=True)
             raise
         if guard.must_confirm(visit):
             await guard.confirm(visit, self._outcome)
         return value
 
-    async def _choose(self, request: Request) -> None:
+    async def _choose(self, request: Request) -> Slot:
         self._request = request
         if self._run.order.is_open and not self._run.branches.alone:
             self._run.order.when_quiet(self._turn.finish)
             await self._turn.wait()
         self._resolve()
+        return self._slot
 
     def _resolve(self) -> None:
         if self._request is not None:
@@ -323,7 +330,6 @@ class DurableCall:
 
     async def _run_command(self, send: Send, prepare: Prepare | None) -> JournalEntry:
         run, entries = self._run, list[JournalEntry]()
-        self._describe()
 
         async def request(turn: Turn) -> None:  # it outlives a cancelled call, as a write does
             try:
@@ -439,8 +445,6 @@ class DurableCall:
 
     async def _wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
         run, turn, ended = self._run, Turn(), list[JournalEntry]()
-        if run.marker.checkpoint:  # otherwise the absence of hints says enough
-            self._describe()
         deadline_ms: float | None = self._slot.deadline_ms
         if deadline_ms is None and (duration_ms := duration_of(signals, options)) is not None:
             deadline_ms = run.waits.now_ms() + duration_ms
@@ -462,11 +466,6 @@ class DurableCall:
         await turn.wait()
         self._outcome = ended[0].outcome
         return ended[0]
-
-    def _describe(self) -> None:
-        """Record the hints of a wait or message with a key, ahead of the cluster's entry for it."""
-        if (item := description_of(self._run.history, self._slot)) is not None:
-            self._run.journal.submit([item], lambda _: None)
 
     def _has_timeout(self) -> bool:
         return bool(self._timeouts())

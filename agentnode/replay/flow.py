@@ -92,9 +92,7 @@ def comes_after(later: Position, earlier: Position) -> bool:
     return False
 
 
-def ahead_of(
-    program: Program, branches: Branches, stack: Sequence[FrameType]
-) -> Reach | None:
+def ahead_of(program: Program, branches: Branches, stack: Sequence[FrameType]) -> Reach | None:
     """Return what the run can still reach after the call that `stack` is making, or None
     if that is unknown, because a library's code is in between."""
     stacks = [stack]

@@ -51,6 +51,7 @@ class Aside(StrEnum):
     CALL = "call"  # the hints of a wait or message with a key, whose entry the cluster writes
     KEY_READ = "key read"  # the address of a step that has read its idempotency key
     UNREAD = "unread"  # the value of a step, which did not match its annotation
+    GENERATED = "generated"  # the values of `Call.generated`
     CHANGES = "changes"  # see `agentnode.replay.mutations`
 
     def key(self, slot: Slot, token: int = 0) -> str:

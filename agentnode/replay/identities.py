@@ -67,6 +67,20 @@ def unless_generated(value: Any) -> dict[str, Any]:
     return fields
 
 
+def generated_fields(values: object) -> list[tuple[Any, str]]:
+    """Return the models in some arguments with the names of their generated fields, in an order
+    that every process computes alike."""
+    found = []
+
+    def fields(value: Any) -> dict[str, Any]:
+        given = given_fields(value)
+        found.extend((value, name) for name in without_defaults(value) if name not in given)
+        return given
+
+    json.dumps(values, sort_keys=True, default=functools.partial(_plain, fields))
+    return found
+
+
 def _is_generated(model: object, name: str, value: object) -> bool:
     """A container from a factory does not count, because the handler may have filled it since."""
     if not isinstance(model, pydantic.BaseModel) or name in model.model_fields_set:

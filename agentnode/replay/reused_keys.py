@@ -58,13 +58,18 @@ class ReusedKeys:
     def _digest(self, call: Call) -> str:
         function = inner_function(call.function)
         plain = function.__func__ if type(function) is MethodType else function
-        is_python = type(plain) is FunctionType
-        body = code_of(plain.__code__, plain.__globals__).shape if is_python else ""
-        values = [getattr(function, "__self__", None) if is_python else None]
-        values += *given_values(call).values(), *captured_values(function, self._shared).values()
-        texts = [call.target, *map(plain_text, values)]
-        name = name_of(function)
-        found = digest(f"{body if name == '<lambda>' else name}{sorted(call.kwargs)}{texts}", 12)
+        name, values, body = name_of(function), given_values(call), ""
+        if type(plain) is FunctionType:
+            code, is_method = plain.__code__, plain is not function
+            body = code_of(code, plain.__globals__).shape
+            # An argument is the same by position and by keyword.
+            for number, parameter in enumerate(code.co_varnames[is_method : code.co_argcount], 1):
+                if f"#{number}" in values:
+                    values[parameter] = values.pop(f"#{number}")
+            values = {**captured_values(function, self._shared), **values}
+            values["#self"] = function.__self__ if is_method else None
+        texts = [call.target, *[plain_text(values[one]) for one in sorted(values)]]
+        found = digest(f"{body if name == '<lambda>' else name}{texts}", 12)
         return _ANONYMOUS + found if name == "<lambda>" and {*texts} <= {"", "null"} else found
 
 

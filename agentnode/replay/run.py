@@ -503,11 +503,11 @@ class Run:
     def replayed_failure(self, call: Call, slot: Slot) -> BaseException:
         """Return the recorded exception of a call."""
         assert slot.failure is not None
-        error = failures.rebuild(json.loads(slot.failure.entry.outcome), str(call), self._lost)
+        error = failures.rebuild(json.loads(slot.failure.entry.outcome), str(call), self.lost)
         self.raising(slot, error)
         return error
 
-    def _lost(self, what: str) -> NoReturn:
+    def lost(self, what: str) -> NoReturn:
         self.break_with(failures.lost_value(what))
 
     def break_with(self, error: BaseException, reported: BaseException | None = None) -> NoReturn:

@@ -13,7 +13,7 @@ from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.asides import (
     Given,
-    description_of,
+    before_call,
     given_to,
     keep_unread,
     recorded_changes,
@@ -65,6 +65,12 @@ class BlockingCall:
             call = self._call = run.identify(call)
         if run.services.hold is not None:
             perform = self._hold
+
+        def work() -> tuple[bytes, Any]:
+            if items := before_call(run, call, self._slot, is_command=as_entry):
+                self._on_loop(run.journal.write(*items))
+            return self._replay(as_entry) or perform()
+
         run.check()
         found, visit = run.begin(call, self._origin), None
         commits = as_entry or call.kind is Kind.EFFECT
@@ -74,10 +80,7 @@ class BlockingCall:
             run.check()
             self._slot = found if isinstance(found, Slot) else run.choose(found)
             visit = run.enter(call, self._slot, self._origin, commits)
-            if visit is None:
-                outcome, value = self._replay(as_entry) or perform()
-            else:
-                outcome, value = self._guarded(visit, lambda: self._replay(as_entry) or perform())
+            outcome, value = work() if visit is None else self._guarded(visit, work)
             run.leave(call, self._slot, commits)
         except Exception as error:
             if run.is_recording:
@@ -102,7 +105,7 @@ class BlockingCall:
             outcome, value = work()
         except Exception:
             if guard.must_confirm(visit):
-                self._on_loop(guard.confirm(visit, None))
+                self._on_loop(guard.confirm(visit, None, has_failed=True))
             raise
         if guard.must_confirm(visit):
             self._on_loop(guard.confirm(visit, outcome))
@@ -167,8 +170,6 @@ class BlockingCall:
     ) -> tuple[bytes, JournalEntry]:
         written = None
         try:
-            if (item := description_of(self._run.history, self._slot)) is not None:
-                self._on_loop(self._run.journal.write(item))
             with Scope(self._run, self._call, self._slot):
                 while written is None:
                     if prepare is not None:

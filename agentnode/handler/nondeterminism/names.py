@@ -127,7 +127,7 @@ def member(owner: object, name: str) -> object:
     if type(found) is FunctionType:
         return MethodType(found, owner)
     is_builtin = type(found) is type(str.join) and type(owner) is not Instance
-    return found.__get__(owner) if is_builtin else found
+    return found.__get__(owner, kind) if is_builtin else found
 
 
 def definition_of(function: FunctionType) -> Definition | None:

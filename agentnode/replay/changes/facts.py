@@ -20,6 +20,7 @@ from agentnode.replay.marks import (
     Marks,
     hints_in,
     marks_in,
+    scope_mark,
 )
 from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import split_key
@@ -105,6 +106,7 @@ class FactReader:
         self.deployed = "", ""  # the marks that the next step without any would inherit
         self._deploys: dict[str, tuple[str, str]] = {}  # of each call
         self._dropped = history.dropped_calls()
+        self._dropped_scopes = set(map(scope_mark, self._dropped))
 
     def is_edited(self, call: str) -> bool:
         """Return whether other code has recorded a call."""
@@ -222,6 +224,8 @@ class FactReader:
     ) -> bool:
         """Return whether a call is on the path that a failure led to, which a retry may avoid."""
         history, cleanup = self._history, bool(slot.address.hints.cleanup)
+        if marks_in(slot.address.hints.marks).scope in self._dropped_scopes:
+            return True
         if call in self._path.on_path:
             return False
         if role is Role.STEP and not slot.address.named:

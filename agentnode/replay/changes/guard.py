@@ -70,7 +70,9 @@ class Guard:
         own = (one for one in past.facts.values() if not one.marks.scope)
         self._verifier = Verifier[Fact, Visit](own)
         self._others = Others(run, past)
-        self.readings = Readings(past, self._comparison, run.history, marker.program)
+        self.readings = Readings(
+            past, self._comparison, run.history, marker.program, run.held.claim.attempt
+        )
         self.rounds = Rounds(past)
         self.change: Change | None = None
         self._skipping: list[Visit] = []  # the new steps that have skipped records
@@ -138,6 +140,7 @@ class Guard:
             await self._park(visit, Change(reason, own, []))
         outlook = self._outlook(visit)
         if visit.is_new:
+            self.readings.excuse_earlier_attempts(visit)
             await self._look_for_record(visit, outlook)
         if visit.is_new and (doubt := self.rounds.doubt):
             await self._park(visit, doubt)
@@ -249,7 +252,7 @@ class Guard:
             visit.rivals = likely
             self._trying[visit] = None
         elif Verdict.REPLACE in verdicts:
-            visit.is_allowed = likely[0].is_excused = True
+            visit.replaces = likely[0].is_excused = True
             self._replaced.append(likely[0].slot.scope)
             await self._insert(visit)
         else:
@@ -353,8 +356,10 @@ class Guard:
             return not visit.commits
         return bool(visit.commits and (self._verifier.added or self._after_skip))
 
-    async def confirm(self, visit: Visit, outcome: bytes | None) -> None:
-        """Return if the handler may see an outcome. None stands for an exception."""
+    async def confirm(
+        self, visit: Visit, outcome: bytes | None, *, has_failed: bool = False
+    ) -> None:
+        """Return if the handler may see an outcome. None stands for an exception or cancellation."""
         if not visit.is_new:
             await self._check_skipped(visit)
             await self._check_basis(visit, self.past.commitments.get(visit.slot.scope, 0))
@@ -364,6 +369,10 @@ class Guard:
             return
         rivals, visit.rivals = visit.rivals, []
         del self._trying[visit]
+        if has_failed:  # a retry may succeed, and any commitment before then parks the run
+            self._verifier.ran(visit, rivals)
+            self._skipping.append(visit)
+            return
         for fact in rivals:
             if not fact.is_excused and fact.entry.outcome == outcome:
                 fact.is_excused = True

@@ -4,6 +4,7 @@ to accept a match, or to judge a call with other arguments."""
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -28,8 +29,15 @@ class Readings:
     """The readings of one run."""
 
     def __init__(
-        self, past: Past, comparison: Comparison, history: History, program: Program | None
+        self,
+        past: Past,
+        comparison: Comparison,
+        history: History,
+        program: Program | None,
+        attempt: int,
     ) -> None:
+        self._attempt = attempt
+        self._reads_attempt = program is not None and "attempt" in program.whole.names
         self._past, self._comparison, self._history = past, comparison, history
         self._bodies = set() if program is None else program.whole.behaviors
         self._has_diverged = False  # a step that had succeeded has run again with another outcome
@@ -83,6 +91,29 @@ class Readings:
         return fact if is_near and fact and self._comparison.is_own(fact, visit) else None
 
     # ---- calls with other arguments
+
+    def excuse_earlier_attempts(self, visit: Visit) -> None:
+        """Unchanged code that puts `ctx.attempt` into the key of an effect wants one per attempt."""
+        if visit.role is not Role.EFFECT or not self._numbered:
+            return
+        attempt = str(self._attempt)
+        if any(attempt.join(parts) == visit.call.identity for parts in self._numbered.values()):
+            for fact in self._numbered:
+                fact.is_excused = True
+
+    @cached_property
+    def _numbered(self) -> dict[Fact, list[str]]:
+        """The effects of earlier attempts, each with the parts of its key around that number."""
+        facts = self._past.facts.values() if self._reads_attempt else ()
+        effects = (one for one in facts if one.slot.address.kind is Kind.EFFECT)
+        earlier = (
+            one for one in effects if not one.is_edited and one.entry.attempt != self._attempt
+        )
+        split = (
+            (one, re.split(rf"(?<!\d){one.entry.attempt}(?!\d)(?!.*\d)", one.slot.key))
+            for one in earlier
+        )
+        return {fact: parts for fact, parts in split if len(parts) > 1}
 
     def rivals(self, visit: Visit, until: float, outlook: Outlook) -> list[Fact]:
         """Return the unreached records of a call's function that it may be meant to repeat."""

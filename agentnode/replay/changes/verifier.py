@@ -76,7 +76,8 @@ class Proposal(Generic[_R]):
     """A call that the run is about to make."""
 
     role: Role
-    is_allowed: bool = False  # by an operator, or by a verdict
+    is_allowed: bool = False  # by an operator
+    replaces: bool = False  # see `Verdict.REPLACE`
     skipped: list[_R] = field(default_factory=list)  # see `Verifier.ran`
 
     def has_skipped(self, before: float = math.inf) -> bool:
@@ -182,6 +183,8 @@ class Verifier(Generic[_R, _P]):
             is_child = call.role is Role.CHILD and record.is_retried
             return is_child or call.role in (Role.SEND, Role.WRITE)
 
+        if call is not None and call.replaces:
+            return []
         return [
             record
             for record in unreached

@@ -15,6 +15,7 @@ import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from tests.compat.released_programs.corrections import CORRECTED
 from tests.compat.released_programs.program import PROGRAMS
 from tests.compat.released_programs.runner import Outcome
 from tests.support.old_build import ROOT, Build
@@ -75,7 +76,7 @@ def right_on(summaries: Mapping[str, Summary], fault: str) -> list[str]:
 
 def regressions(name: str, outcomes: Outcomes, summaries: Mapping[str, Summary]) -> list[str]:
     """Describe each fault under which a program was right on a release, and no longer is."""
-    allowed = ("right", "stopped") if PROGRAMS[name].may_stop else ("right",)
+    allowed = ("right", CORRECTED.get(name))
     return [
         f"{fault}: right on {' and '.join(commits)}, now {outcome.verdict}: {outcome.detail}"
         for fault, outcome in outcomes.items()

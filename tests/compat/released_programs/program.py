@@ -44,9 +44,6 @@ class Program:
     approvals: Sequence[str] = ()
     # Prepares the cluster and returns the task's handle. By default, the task is just submitted.
     start: Callable[[Client], Awaitable[Any]] | None = None
-    # Marks the exception to the rule: a resume takes another path around a recorded effect or
-    # decision. Such a run may stop, but it must not do anything wrong.
-    may_stop: bool = False
 
     def accepts(self, result: Any, ledger: Sequence[str]) -> bool:
         """Return whether this is the right result."""

@@ -105,7 +105,7 @@ async def test_a_call_that_is_made_again_is_another_step(stepping: Stepping) -> 
 
     async def body(step: Step, attempt: int) -> Any:
         values = [await step(throw, 2), await step(throw, 2), await step(throw, 1)]
-        values += [await step(throw, 9, key="one"), await step(throw, 8, key="one")]
+        values += [await step(throw, 9, key="one"), await step(throw, 9, key="one")]
         if attempt == 1:
             raise OSError
         return values

@@ -1,7 +1,6 @@
 """Warnings about behavior that programs may rely on, but that can lose or repeat work."""
 
 import asyncio
-import contextlib
 from typing import Any
 
 import anyio
@@ -34,30 +33,6 @@ def nothing_logged_yet():
 def warned():
     with capture_logs() as logs:
         yield lambda text: sum(text in one["event"] for one in logs)
-
-
-@both_ways
-@pytest.mark.parametrize("call", ["step", "once", "send"])
-async def test_a_key_that_is_reused_with_other_arguments(app, warned, call, is_wrong):
-    async def body(ctx):
-        for order in "abc" if is_wrong else "aaa":
-            await getattr(ctx, call)("out" if call == "send" else app.pay, order, key="pay")
-
-    await app.deploy(body)
-    await app.result()
-    assert warned("already used this key") == is_wrong
-
-
-async def test_a_fallback_may_reuse_the_key_of_a_failed_step(app, warned):
-    async def body(ctx):
-        for divisor in 0, 1:
-            with contextlib.suppress(ZeroDivisionError):
-                await ctx.step(lambda by: 1 / by, divisor, key="divide")
-        await ctx.sleep(1_000)
-
-    await app.deploy(body)
-    await app.result()
-    assert not warned("already used this key")
 
 
 @both_ways

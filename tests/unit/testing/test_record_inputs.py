@@ -66,8 +66,9 @@ async def test_every_way_in_which_a_call_ends() -> None:
     found, entries = await run(handler)
     assert found[0] == {"prompt": "a", "*args": [2], "tone": "dry"}
     assert [one["items"] for one in found[1:]] == [[3], [], [9], [2]]
-    assert [step_name(one) for one in entries] == ["ask", "wait#2", "slow", "slow", "mail"]
-    assert [round(one.duration_ms / 1_000) for one in entries] == [0, 3, 0, 1, 2]
+    calls = [one for one in entries if not one.key.startswith("about ")]  # not what `slow` changed
+    assert [step_name(one) for one in calls] == ["ask", "wait#2", "slow", "slow", "mail"]
+    assert [round(one.duration_ms / 1_000) for one in calls] == [0, 3, 0, 1, 2]
     found, without = await run(handler, False)
     assert (found, [one.key for one in without]) == ([], [one.key for one in entries])
 

@@ -159,7 +159,6 @@ async def test_every_commitment_protects_the_steps_before_it(app, kind):
         ("log x, write a, wait", "write a, wait, log y, pay z", "a 1"),
         ("log x, write a, wait", "write a, log x, wait", "a 1"),
         ("write a, wait", "write a, write b, wait", "b 2"),
-        ("write a, wait", "send x, write a, wait", "a 1"),
         ("write a, send x, wait", "write a, log x, wait", "a 1"),
         ("write a, sleep, wait", "write b, sleep, wait", "b 2"),
         ("send x, write a, sleep, wait", "send x, write b, sleep, wait", "b 2"),
@@ -180,7 +179,7 @@ async def test_changes_that_leave_the_past_intact_continue(app, old, new, result
         ("compose a", "'compose' in steps is new"),
         ("write b, write a, send x, wait", "'write' in steps has other arguments"),
         ("write a, send y, wait", "'send' in steps has other arguments"),
-        ("send x, send y, write b, wait", "'write' in steps has other arguments"),
+        ("send x, send y, write b, wait", "'send' in steps is new, and wait 'approved' of entry"),
     ],
 )
 async def test_other_changes_park_on_every_worker_and_can_be_rolled_back(app, new, reason):

@@ -50,11 +50,17 @@ async def spawned(ctx, keyed):
 @pytest.mark.parametrize("on_change", ["park", "rerun"])
 @pytest.mark.parametrize("keyed", [True, False])
 @pytest.mark.parametrize("body", [resuming, blocking, spawned])
-async def test_the_first_skipped_round_is_reported(app, warnings, body, keyed, on_change):
+async def test_a_resumed_loop_does_not_get_an_earlier_round(app, warnings, body, keyed, on_change):
     await app.deploy(body, keyed, on_change=on_change)
     await answer(app, "ab")
-    assert await app.result() == ("ab" if keyed else "aa")
-    assert ["key that includes the round" in one for one in warnings()] == ([] if keyed else [True])
+    if keyed:
+        assert (await app.result(), warnings()) == ("ab", [])
+    elif on_change == "park":
+        assert "key that includes the round" in await app.parked()
+        assert (await app.task.info()).checkpoint == b'"a"'
+    else:
+        assert await app.result() == "aa"
+        assert ["key that includes the round" in one for one in warnings()] == [True]
 
 
 @pytest.mark.parametrize("reads", [True, False])
@@ -69,7 +75,7 @@ async def test_a_loop_that_starts_at_the_top_replays_every_round(app, warnings, 
     await app.deploy(body)
     await answer(app, "abc")
     assert await app.result() == "abc"
-    assert bool(warnings()) == reads
+    assert not warnings()
 
 
 async def test_a_loop_with_distinct_rounds_continues_across_a_deploy(app, warnings):
@@ -94,7 +100,7 @@ async def test_a_loop_with_distinct_rounds_continues_across_a_deploy(app, warnin
     assert (app.calls, warnings()) == (["pay 0", "pay 1", "pay 2"], [])
 
 
-async def test_a_loop_whose_helper_saves_the_checkpoint_is_reported(app, warnings):
+async def test_a_loop_whose_helper_saves_the_checkpoint_is_parked(app):
     async def body(ctx):
         def finish(page):
             ctx.save_checkpoint(page + 1)
@@ -105,7 +111,7 @@ async def test_a_loop_whose_helper_saves_the_checkpoint_is_reported(app, warning
             finish(page)
 
     await app.deploy(body)
-    assert "step 'send' replays an equal call" in warnings()[0]
+    assert "step 'send' in body matches entry" in await app.parked()
 
 
 async def test_a_loop_that_repeats_its_saved_round_replays_it(app):

@@ -9,7 +9,6 @@ from dataclasses import field, make_dataclass
 from unittest import mock
 
 import pytest
-import structlog
 
 from agentnode import Agent, Context, Retry, StepRunningError, TaskContext
 from coord.client import TaskFailedError
@@ -198,15 +197,6 @@ async def test_an_outcome_that_went_to_another_object_is_an_error(cluster):
 
     with pytest.raises(TaskFailedError, match=r"ReplayError: .* step 'balance' went to another"):
         await twice(cluster, body)
-
-
-async def test_a_step_that_changes_its_arguments_is_reported(cluster):
-    def chat(messages):
-        messages.append("answer")
-
-    with structlog.testing.capture_logs() as logs:
-        await twice(cluster, lambda ctx: ctx.step(chat, ["question"]))
-    assert sum("the arguments of step 'chat' changed" in one["event"] for one in logs) == 1
 
 
 async def test_an_iterator_is_refused_before_it_is_consumed(cluster):

@@ -172,7 +172,7 @@ async def effect_unless_done_before_signal(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(result="ship ok", ledger=["pay", "ship"], may_stop=True)
+@program(result="ship ok", ledger=["pay", "ship"])
 async def effect_unless_done_before_new_effect(ctx: Context) -> str:
     if not world.has("pay"):
         await ctx.once(act, "pay", key="pay")
@@ -180,7 +180,7 @@ async def effect_unless_done_before_new_effect(ctx: Context) -> str:
     return await ctx.once(act, "ship", key="ship")
 
 
-@program(result="ship ok", ledger=["ship"], signals=GO, may_stop=True)
+@program(result="ship ok", ledger=["ship"], signals=GO)
 async def signal_unless_approved(ctx: Context) -> str:
     if "approved" not in world.state:
         world.state["approved"] = await ctx.wait("go")

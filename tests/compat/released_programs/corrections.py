@@ -1,0 +1,57 @@
+"""The programs that the replay rules deliberately treat differently from a release.
+
+Each was right there only because its author was lucky: it cannot be told from a program that would
+pay twice, lose a call or act on another outcome. docs/operations/upgrading.md lists these rules."""
+
+_STOPPED = {
+    "a resume takes another path around a recorded effect or decision": (
+        "effect_unless_done_before_new_effect",
+        "signal_unless_approved",
+        "effect_after_error_outside_steps",
+        "order_of_actions_varies",
+    ),
+    "a commitment would lose its basis": (
+        "time_in_step_with_unused_outcome",
+        "cache_selects_other_step",
+    ),
+    "a paid step before a commitment has other arguments": (
+        "attempt_raises_temperature",
+        "step_with_token_reads_idempotency_key",
+        "loop_over_remaining_rows_with_sleeps",
+    ),
+    "a child has other arguments on a resume": (
+        "attempt_in_child",
+        "children_for_missing_targets",
+        "token_in_background_child",
+        "token_in_last_child",
+    ),
+    "a resumed loop matches an entry of an earlier round": (
+        "checkpoint_loop_with_constant_board_write",
+        "checkpoint_loop_with_constant_step",
+    ),
+    "one key names different effects": (
+        "effect_alerts_about_first_failure_only",
+        "same_effect_twice_with_new_token",
+    ),
+    "a step's change of an argument cannot be replayed": ("step_stores_object_in_dict",),
+}
+
+# These finish, but with another ledger than their authors expect.
+_DIFFERENT = {
+    "one key names different steps, so both run": (
+        "memo_captures_list_that_grows",
+        "memo_with_new_token_each_time",
+    ),
+    "a closure runs again after an earlier step has got another outcome": (
+        "closure_captures_time_after_step_with_new_outcome",
+    ),
+    "a resume does not repeat a message": ("attempt_in_publish_before_effect",),
+}
+
+CORRECTED = {
+    name: verdict
+    for verdict, rules in (("stopped", _STOPPED), ("wrong", _DIFFERENT))
+    for names in rules.values()
+    for name in names
+}
+"""The verdict that each of them may have instead of "right"."""
