@@ -103,6 +103,7 @@ nav:
           - reference/task-context.md
           - reference/guarantees.md
           - reference/replay-rules.md
+          - reference/replay-details.md
           - reference/replay-commands.md
           - reference/task-types.md
           - reference/embedded.md

@@ -131,8 +131,10 @@ class _Comparison:
             return None
         guard, reason = self._run.guard, self._outcome.reason
         change = guard and guard.change
-        if not change or change.first is None or not change.calls:
+        if not change or change.first is None:
             return Difference(reason)
+        if not change.calls:
+            return Difference(reason, change.first.entry.number)
         visit, fact = change.calls[0]
         made = next(one for one in self._run.made if one.visit is visit)
         entry = (fact or change.first).entry

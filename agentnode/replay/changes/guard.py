@@ -359,7 +359,7 @@ class Guard:
     async def confirm(
         self, visit: Visit, outcome: bytes | None, *, has_failed: bool = False
     ) -> None:
-        """Return if the handler may see an outcome. None stands for an exception or cancellation."""
+        """Return if the handler may see an outcome. None is an exception or a cancellation."""
         if not visit.is_new:
             await self._check_skipped(visit)
             await self._check_basis(visit, self.past.commitments.get(visit.slot.scope, 0))

@@ -35,8 +35,6 @@ class Outlook:
     def is_gone(self, fact: Fact) -> bool:
         """Return whether the run has probably left a record behind for good."""
         visit, program, ahead = self._visit, self._program, self._ahead
-        if fact.is_edited and self.wraps(fact):
-            return True
         if program is not None and ahead is not None and fact.hints.branch != THREAD:
             is_named = bool(fact.code) and UNNAMED not in fact.marks.flags
             names, labels = _words_of(fact)
@@ -44,7 +42,11 @@ class Outlook:
                 return True
             if labels & program.whole.words and not labels & ahead.words:
                 return True
-        if fact.role is not Role.DECISION or not (ahead is None or self.is_in_loop):
+        if ahead is not None and not self.is_in_loop:
+            return False
+        if fact.role is not Role.DECISION:
+            return fact.is_edited and self.wraps(fact)
+        if visit.role is Role.WRITE and not fact.is_edited:
             return False
         # Every name of a loop lies ahead, so a decision gets the benefit of the doubt.
         is_bypassed = takes_another_path(fact.hints.site, visit.origin.site)

@@ -93,7 +93,7 @@ class Readings:
     # ---- calls with other arguments
 
     def excuse_earlier_attempts(self, visit: Visit) -> None:
-        """Unchanged code that puts `ctx.attempt` into the key of an effect wants one per attempt."""
+        """Unchanged code with `ctx.attempt` in the key of an effect wants one in each attempt."""
         if visit.role is not Role.EFFECT or not self._numbered:
             return
         attempt = str(self._attempt)

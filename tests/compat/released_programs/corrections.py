@@ -6,6 +6,7 @@ pay twice, lose a call or act on another outcome. docs/operations/upgrading.md l
 _STOPPED = {
     "a resume takes another path around a recorded effect or decision": (
         "effect_unless_done_before_new_effect",
+        "effect_unless_done_before_signal",
         "signal_unless_approved",
         "effect_after_error_outside_steps",
         "order_of_actions_varies",
@@ -13,9 +14,11 @@ _STOPPED = {
     "a commitment would lose its basis": (
         "time_in_step_with_unused_outcome",
         "cache_selects_other_step",
+        "loop_over_remaining_files",
     ),
     "a paid step before a commitment has other arguments": (
         "attempt_raises_temperature",
+        "retried_step_takes_other_path",
         "step_with_token_reads_idempotency_key",
         "loop_over_remaining_rows_with_sleeps",
     ),
@@ -45,7 +48,7 @@ _DIFFERENT = {
     "a closure runs again after an earlier step has got another outcome": (
         "closure_captures_time_after_step_with_new_outcome",
     ),
-    "a resume does not repeat a message": ("attempt_in_publish_before_effect",),
+    "a resume does not repeat a message": ("attempt_in_publish_before_effect", "attempt_in_send"),
 }
 
 CORRECTED = {

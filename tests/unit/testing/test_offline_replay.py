@@ -113,8 +113,8 @@ def blocking_renamed(ctx: TaskContext, name: str) -> str:
         (prompt, "parked", "parked", "has other arguments than in entry 1"),
         (blocking_prompt, "parked", "parked", "has other arguments than in entry 1"),
         (signature, "parked", "parked", "the payload is not valid"),
-        (renamed, "undecided", "parked", "calls step 'polish'"),
-        (blocking_renamed, "undecided", "parked", "calls step 'polish'"),
+        (renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
+        (blocking_renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
         (broken, "failed", "dead", "raises KeyError: 'Ada'"),
     ],
 )
