@@ -1,7 +1,7 @@
 """The support desk: a chat with each customer, and a workflow run for each message.
 
 The model classifies the message, investigates it with tools and writes the answer. It can propose
-a refund, but a person approves the refund and its letter, and code pays.
+a refund, but a person approves a large refund and its letter, and code pays.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from examples.support.model import Message
 agent = Agent(queue="support", record_inputs=True)
 
 TONE = "Answer briefly."
+APPROVAL_LIMIT = 20  # dollars; a larger refund needs a manager
 MAX_TURNS = 4
 
 
@@ -146,15 +147,16 @@ async def look_up(ctx: Context, order: int, *, in_chat: bool = False) -> str:
 # Two customers can ask about one order. With this key, the second sees the first one's refund.
 @agent.task(concurrency=Concurrency(key("case.refund"), strategy="ordered"))
 async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
-    """Refund the order if a manager approves, and return the approved letter."""
+    """Refund the order if it is small or a manager approves, and return the letter."""
     if case.refund is None or await look_up(ctx, case.refund) != "lost":
         return None
     draft = await model.ask(ctx, chat.prompt(f"{TONE} Facts: Order {case.refund} is refunded."))
     offer = Offer(order=case.refund, letter=draft.get("content", ""))
-    try:
-        offer = await ctx.approve("refund", offer, roles=["manager"], timeout_ms=days(2))
-    except (ApprovalRejectedError, WaitTimeoutError):
-        return None
+    if shop.price_of(offer.order) > APPROVAL_LIMIT:
+        try:
+            offer = await ctx.approve("refund", offer, roles=["manager"], timeout_ms=days(2))
+        except (ApprovalRejectedError, WaitTimeoutError):
+            return None
 
     async def pay() -> None:
         await shop.transfer(ctx.client, offer.order, ctx.idempotency_key, ctx.task_id)

@@ -1,12 +1,15 @@
-"""Simulates the customers, the manager and an operator through a prompt edit, a worker kill and
-bad messages. `LoadTest.run` has the sequence of events.
+"""Simulates the customers, the manager and an operator through a change of the approval limit, a
+prompt edit, a worker kill and bad messages. `LoadTest.run` has the sequence of events.
 
 By default, 200 customers ask about their orders, five at a time, and later follow up. Pass a number
 to `scripts/example support` for another size. Every fourth order is lost, and the manager approves
 four refunds in five. While customers talk, the leader or a worker is killed every five seconds.
 
-- Prompt edit: the workers are replaced with an edited copy of desk.py while 50 refunds await
-  approval. All 50 must be parked. The operator keeps the old letter for half of them, and the
+- Limit change: while 50 refunds await approval, a deploy raises the limit above the price of half
+  of them. The manager rejects five of those. They must be parked, because the new code would pay
+  them without asking. The operator then rolls back.
+- Prompt edit: the workers are replaced with an edited copy of desk.py while 45 refunds await
+  approval. All 45 must be parked. The operator keeps the old letter for half of them, and the
   others rerun and ask for approval again.
 - Worker kill: SIGKILL arrives after the bank has paid, and before the payment is recorded. Another
   worker must repeat the call with the same idempotency key.
@@ -16,8 +19,8 @@ four refunds in five. While customers talk, the leader or a worker is killed eve
 The command exits with status 1 unless all of these hold:
 
 - Every answer has exactly the expected text. For a refund, that is the letter last approved.
-- The bank has paid each approved refund once, and no other.
-- Each of the three events affected a conversation.
+- The bank has paid each approved refund once, and no other. It has paid none before its approval.
+- Each of the events affected a conversation.
 - 99.9% of the messages get a response within 15 seconds, and the mean latency is below 2 seconds.
   For a refund, the time ends when the manager is asked."""
 
@@ -33,8 +36,9 @@ from typing import Any, TypeVar
 from coord.client import Client, CoordError, Task
 from examples.support import shop, web
 from examples.support.deployment import Deployment
-from examples.support.desk import TONE, agent, refund
+from examples.support.desk import APPROVAL_LIMIT, TONE, agent, refund
 from examples.support.report import Customer, Report
+from examples.support.scripted_model import BRIEF
 
 T = TypeVar("T")
 Action = Callable[[Customer], Awaitable[None]]
@@ -43,6 +47,7 @@ AT_A_TIME = 5
 GIVES_UP_S = 60
 FIRST_KILL_S = 1.5
 BETWEEN_KILLS_S = 5
+RAISED_LIMIT = 100
 BAD_MESSAGE = {"type": "file", "url": "parcel.jpg"}
 
 
@@ -68,18 +73,22 @@ class LoadTest:
         self.refunds: dict[int, str] = {}  # by order: the ID of the `refund` task
 
     async def run(self) -> Report:
-        rerun, kept = self.lost[1::2], self.lost[::2]
+        below_limit = [one for one in self.lost if shop.price_of(one.order) <= RAISED_LIMIT]
+        rejected = [one for one in below_limit if not one.deserves_refund]
+        waiting = [one for one in self.lost if one not in rejected]
+        rerun, kept = waiting[1::2], waiting[::2]
         try:
             await until(self.client.workers.list)
             print(f"{len(self.customers)} customers ask about their orders", flush=True)
             await self.under_kills(self.ask_about_order)
 
-            print(f"editing the prompt while {len(self.lost)} refunds await approval", flush=True)
-            source = self.deployment.source
-            source.write_text(source.read_text().replace(TONE, "Answer warmly."))
-            await self.deployment.deploy()
-            await each(self.lost, self.decide)
-            await each(self.lost, self.wait_until_parked)
+            print(f"raising the limit while {len(self.lost)} refunds await approval", flush=True)
+            await self.raise_limit(rejected)
+
+            print(f"editing the prompt while {len(waiting)} refunds await approval", flush=True)
+            await self.deploy(TONE, "Answer warmly.")
+            await each(waiting, self.decide)
+            await each(waiting, self.wait_until_parked)
             await each(rerun, self.rerun)
 
             print("killing a worker that waits for the bank's confirmation", flush=True)
@@ -148,12 +157,42 @@ class LoadTest:
 
     # ---- the manager and the operator
 
+    async def deploy(self, old: str, new: str) -> None:
+        """Edit desk.py, and replace the workers."""
+        source = self.deployment.source
+        source.write_text(source.read_text().replace(old, new))
+        await self.deployment.deploy()
+
+    async def raise_limit(self, rejected: list[Customer]) -> None:
+        """Reject refunds that the new code would pay without asking, and then roll back."""
+        old, new = (f"APPROVAL_LIMIT = {one}" for one in (APPROVAL_LIMIT, RAISED_LIMIT))
+
+        async def reject(customer: Customer) -> None:
+            async def has_stopped() -> bool:
+                task = await self.client.tasks.get(self.refunds[customer.order])
+                self.report.counts["protected"] += bool(task.parked)
+                return bool(task.parked) or task.finished
+
+            await self.decide(customer)
+            await until(has_stopped)
+
+        for one in rejected:
+            one.refusal_opening = BRIEF  # the answer precedes the prompt edit
+        await self.deploy(old, new)
+        await each(rejected, reject)
+        self.report.paid_unapproved.update(await shop.payments(self.client))  # none is approved yet
+        self.report.counts["rejected"] = len(rejected)
+        await self.deploy(new, old)
+        await each(rejected, lambda one: self.requests[one.order])
+
     async def decide(self, customer: Customer) -> None:
         """Read the letter, and approve four refunds in five."""
         task = refund.handle(self.refunds[customer.order])
         request = await task.wait_for_approval("refund")
         offer = await self.client.tasks.approval_content(request)
-        approve = customer.order % 50 != 40
+        if await shop.status_of(self.client, customer.order) == "refunded":
+            self.report.paid_unapproved.add(customer.order)
+        approve = customer.deserves_refund
         await task.decide("refund", approve, request_id=request.request_id, by="manager")
         customer.approved = offer["letter"] if approve else None
 

@@ -21,13 +21,20 @@ class Customer:
     order: int
     answers: list[str] = field(default_factory=list)
     approved: str | None = None  # the letter, if the manager's last decision was an approval
+    refusal_opening: str = WARM  # how the answer to a rejected refund begins
+
+    @property
+    def deserves_refund(self) -> bool:
+        """The manager approves four refunds in five."""
+        return self.order % 50 != 40
 
     def expected(self) -> list[str]:
         order = f"Order {self.order} is"
         if not is_lost(self.order):
             return [f"{BRIEF} {order} on its way.", f"{WARM} {order} on its way."]
         if self.approved is None:
-            return [f"{WARM} {order} lost. The refund was not approved.", f"{WARM} {order} lost."]
+            refusal = f"{self.refusal_opening} {order} lost. The refund was not approved."
+            return [refusal, f"{WARM} {order} lost."]
         return [self.approved, f"{WARM} {order} refunded."]
 
 
@@ -38,6 +45,7 @@ class Report:
     latencies_s: list[float] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)  # what each event did
     errors: list[str] = field(default_factory=list)
+    paid_unapproved: set[int] = field(default_factory=set)  # orders, while rejected or undecided
 
     def wrong_answers(self) -> Iterator[str]:
         for one in self.customers:
@@ -45,6 +53,8 @@ class Report:
                 yield f"customer {one.order} got {one.answers}, expected {one.expected()}"
 
     def wrong_refunds(self) -> Iterator[str]:
+        for order in sorted(self.paid_unapproved):
+            yield f"order {order} was refunded without an approval"
         paid = Counter(self.payments)
         due = Counter(one.order for one in self.customers if one.approved is not None)
         for order in paid | due:
@@ -56,6 +66,8 @@ class Report:
         for event, effect in events.items():
             if not self.counts[effect]:
                 yield f"the {event} affected no conversation"
+        if self.counts["protected"] < self.counts["rejected"]:
+            yield "the limit change did not park every rejected refund"
 
     def verdict(self) -> bool:
         """Print the figures, and return whether all is correct and the targets are met."""
@@ -66,6 +78,7 @@ class Report:
         problems = [*self.errors, *refunds, *answers, *self.missed_events()]
         if available < AVAILABLE_PERMILLE or mean_s >= MEAN_LATENCY_S:
             problems.append("the availability or the mean latency missed its target")
+        print(f"limit change    {n['protected']} of {n['rejected']} rejected refunds parked")
         print(f"prompt edit     {n['parked']} runs parked: {n['kept']} kept, {n['rerun']} rerun")
         print(f"worker kill     {n['interrupted']} refunds interrupted after the bank had paid")
         print(f"bad message     {n['failed']} requests refused")

@@ -32,6 +32,11 @@ def is_lost(order: int) -> bool:
     return order % 10 == 0
 
 
+def price_of(order: int) -> int:
+    """Return the price in dollars."""
+    return 40 if order % 400 < 200 else 400
+
+
 async def status_of(client: Client, order: int) -> str:
     if await client.kv.get_prefix(f"{REFUNDS}{order}/"):
         return "refunded"

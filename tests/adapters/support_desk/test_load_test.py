@@ -71,12 +71,13 @@ def run(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
 async def test_every_event_hits_and_every_answer_is_right(run: Run) -> None:
     report = await run(17)
     assert report.verdict()
-    assert [report.counts[one] for one in ("parked", "kept", "rerun", "failed")] == [5, 3, 2, 4]
+    assert [report.counts[one] for one in ("parked", "kept", "rerun", "failed")] == [4, 2, 2, 4]
+    assert report.counts["protected"] == report.counts["rejected"] == 1
     openings = {
         one.order: one.approved.partition(" Order")[0] for one in report.customers if one.approved
     }
     old, new = scripted_model.BRIEF, scripted_model.WARM
-    assert openings == {10: old, 50: new, 130: new, 170: old}
+    assert openings == {10: old, 50: new, 130: old, 170: new}
     assert sorted(report.payments) == [10, 50, 130, 170]
 
 
@@ -103,6 +104,11 @@ async def test_a_planted_bug_fails_the_run(
     assert error in capsys.readouterr().out
 
 
+async def test_a_rejected_refund_that_is_paid_fails_the_run(run: Run) -> None:
+    report = await run(9, SOURCE.replace("record_inputs=True", 'on_change="rerun"'))
+    assert "order 90 was refunded without an approval" in report.wrong_refunds()
+
+
 async def test_an_accepted_bad_message_fails_the_run(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -116,6 +122,8 @@ async def test_an_accepted_bad_message_fails_the_run(
         {},
         {"payments": []},
         {"payments": [10, 11]},
+        {"paid_unapproved": {10}},
+        {"counts": Counter(interrupted=1, parked=1, failed=1, rejected=2, protected=1)},
         {"latencies_s": [0.5] * 19},
         {"latencies_s": [0.5] * 19 + [PATIENCE_S + 1]},
         {"latencies_s": [2.5] * 20},
