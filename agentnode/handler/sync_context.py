@@ -142,7 +142,7 @@ class TaskContext(BaseContext):
         `ctx.once(refund, order, key=order.id)`. `key` distinguishes the task's side effects. The
         form `ctx.once(key, act)` calls a function without arguments.
 
-        The outcome is recorded like a step's, and later calls return it without running the
+        The outcome is recorded like a step's, and equal calls return it without running the
         function. If an earlier attempt began the effect but never finished it, the call raises
         UnfinishedSideEffectError, or runs it again if `repeatable` is true.
 

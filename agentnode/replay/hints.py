@@ -91,13 +91,14 @@ class Code:
         return _shape(self._code)
 
     def place_of(self, function: FunctionType) -> str:
-        """Return the mark of a lambda that this function defines, or "". The first half stands for
-        the other lambdas around it, and the second for its own shape if none of them has that."""
+        """Return the mark of a lambda that this function defines, or "". Its parts stand for the
+        number of lambdas, for the others, and for its own shape if none of them has that."""
         if not any(one is function.__code__ for one in self._lambdas):
             return ""
         own = function.__code__
         others = [_shape(one) if one is not own else "" for one in self._lambdas]
-        return digest(str(others), _CODE_CHARS) + ("" if _shape(own) in others else _shape(own))
+        shape = "" if _shape(own) in others else _shape(own)
+        return digest(str(len(others)), 1) + digest(str(others), _CODE_CHARS - 1) + shape
 
     @functools.cached_property
     def _lambdas(self) -> list[CodeType]:

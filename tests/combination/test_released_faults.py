@@ -21,7 +21,16 @@ FAULTS = {
     "restarted+fork": "an_answer_matches_its_order",
 }
 CONTROL = "submit+crash"
-NEWER_FEATURES = ("allowance", "approval", "batch", "debounce", "inputs", "middleware", "priority")
+NEWER_FEATURES = (
+    "allowance",
+    "approval",
+    "batch",
+    "debounce",
+    "inputs",
+    "middleware",
+    "notebook",
+    "priority",
+)
 
 
 @pytest.mark.slow

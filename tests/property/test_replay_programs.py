@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from agentnode.replay.changes.comparison import Comparison
 from agentnode.replay.changes.guard import Guard
+from agentnode.replay.changes.outlook import Outlook
 from tests.support.edit_trials import run_edited
 from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench
@@ -93,6 +94,7 @@ async def test_a_replay_separates_removed_steps_from_those_that_outlived_a_failu
 
 
 async def test_the_trials_notice_a_check_that_promises_too_much(monkeypatch):
+    monkeypatch.setattr(Outlook, "is_gone", lambda *_: False)  # the new step runs, and then parks
     monkeypatch.setattr(Guard, "may_park_after", lambda *_: False)
     with pytest.raises(AssertionError, match=r"check said \['continue'"):
         await run_edited(85, previews=True)

@@ -294,6 +294,14 @@ class Comparison:
         """Return the outcomes that a changed call may have had, judging by the order of calls. That
         is one if the order is known, and none if the call had not finished."""
         own = [fact for fact in facts if self.is_own(fact, visit)] or list(facts)
+        place = marks_in(visit.slot.address.hints.marks).place
+        if place and own and own[0].marks.place[:1] not in ("", place[:1]):
+            # A lambda was added or removed, so their order says nothing.
+            bodies = {
+                one.hints.function: one for one in self.missed(visit, function=visit.function)
+            }
+            if len(bodies) > 1:
+                return list(bodies.values())
         branch = visit.origin.branch
         is_one_branch = len({fact.hints.branch for fact in own}) == 1
         if not is_one_branch or not self._branches.is_unique(branch):

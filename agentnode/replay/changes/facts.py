@@ -65,7 +65,7 @@ class Fact(Record):
     source: str  # the mark of the file that recorded it; "" for release 0.3.0
     code: str  # likewise of the program; "" for release 0.4.0
     has_outcome: bool = True
-    is_refusal: bool = False  # an approval that was rejected or has timed out
+    is_granted: bool | None = None  # of an approval, once it is decided or has timed out
 
     @property
     def hints(self) -> Hints:
@@ -177,8 +177,9 @@ class FactReader:
 
     @cached_property
     def _answers(self) -> dict[str, JournalEntry]:
-        """The ends of the waits for approvals, by their signals."""
-        return {one.key: one for one in self._path.entries if one.state in WAITS and not one.hint}
+        """The decisions on approvals, whether or not a wait has taken them, by their signals."""
+        ends = (one for one in self._path.entries if one.state in (*WAITS, JournalState.SIGNAL))
+        return {one.signal or one.key: one for one in ends}
 
     def _fact(self, call: str, slot: Slot, entry: JournalEntry) -> Fact:
         history, address = self._history, slot.address
@@ -199,7 +200,7 @@ class FactReader:
         )
         answer = self._answers.get(entry.signal) if function.startswith(APPROVAL) else None
         is_copied = 0 < entry.fencing_token < self._path.first_token and role is not Role.STEP
-        is_binding = binds_fork(entry) or (answer is not None and binds_fork(answer))
+        is_binding = binds_fork(entry) or (answer is not None and binds_fork(answer, answer.state))
         return Fact(
             position=position,
             role=role,
@@ -216,7 +217,7 @@ class FactReader:
             source=self._deploys.get(call, ("", ""))[0],
             code=self._deploys.get(call, ("", ""))[1],
             has_outcome=has_outcome,
-            is_refusal=answer is not None and not _is_granted(answer),
+            is_granted=None if answer is None else _is_granted(answer),
         )
 
     def _follows_failure(

@@ -188,7 +188,7 @@ class Guard:
 
         if (kept := keeps.noted(visit)) is None and keeps.positions:
             kept = await self._others.take_turn_of(partial(keeps.candidates, visit))
-            if kept is not None and kept.position in keeps.positions:
+            if kept is not None and keeps.covers(visit, kept):
                 keeps.unnoted[visit.slot.scope] = kept.slot.scope
             else:
                 kept = None
@@ -434,9 +434,11 @@ class Guard:
         This cannot wait for other branches, so it judges only a run that has none."""
         visit = next((one for one in self._others.active if one.slot is slot), None)
         if visit is not None and visit.is_new and self._run.branches.is_sequential:
+            visit.commits = True
             outlook = self._outlook(visit)
             if self.change is None and (found := self._blocking(visit, outlook)):
                 self.change = self.readings.describe(visit, found, outlook)
+            visit.commits = False  # it is one only from the next replay on
         return self.change is None or visit is None or not visit.is_new
 
     def check_round(self, visit: Visit, is_stale: bool) -> bool:

@@ -18,8 +18,8 @@ class Keeps:
         self._renamed = {new: old for one in notes for new, old in one["renamed"].items()}
         self._allowed = {place for one in notes for place in one.get("allowed", ())}
         self.accepted = {call for one in notes for call in one["added"]}
-        self.positions = {at for one in notes for at in one["later"]}  # that may be kept
-        self.positions.update(pair["recorded"] for one in notes for pair in one["pairs"])
+        self._paired = {pair["recorded"] for one in notes for pair in one["pairs"]}
+        self.positions = self._paired.union(*[one["later"] for one in notes])  # that may be kept
         self.takers: dict[Fact, Visit] = {}
         self.unnoted: dict[str, str] = {}  # the pairs that the next commitment makes permanent
         skips = {at for one in notes for at in one.get("skips", ())}
@@ -30,6 +30,10 @@ class Keeps:
     def allows(self, visit: Visit) -> bool:
         """Return whether the operator has let the calls from this line run."""
         return visit.place in self._allowed
+
+    def covers(self, visit: Visit, fact: Fact) -> bool:
+        """Return whether the operator has let a call have a record."""
+        return fact.position in (self._paired if visit.is_allowed else self.positions)
 
     def noted(self, visit: Visit) -> Fact | None:
         """Return the record that an earlier run has paired with a call for good."""

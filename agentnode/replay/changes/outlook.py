@@ -49,8 +49,11 @@ class Outlook:
         if visit.role is Role.WRITE and not fact.is_edited:
             return False
         # Every name of a loop lies ahead, so a decision gets the benefit of the doubt.
+        may_be_edited = fact.is_edited or (fact.has_key and not fact.code)
+        if fact.is_granted is False or (may_be_edited and visit.commits and not fact.is_granted):
+            return True
         is_bypassed = takes_another_path(fact.hints.site, visit.origin.site)
-        return fact.is_refusal or (is_bypassed and (fact.is_edited or visit.commits))
+        return is_bypassed and (fact.is_edited or visit.commits)
 
     def wraps(self, fact: Fact) -> bool:
         """Return whether the new call's function calls that of a record, as a lambda around it."""

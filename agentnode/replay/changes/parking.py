@@ -49,7 +49,7 @@ def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: s
     reason = f"{visit} {how} than in entry {(paired or first).position}"
     if len(counterparts) > 1:
         reason += (
-            f". --keep cannot tell which of {len(counterparts)} concurrent calls it corresponds to"
+            f". --keep cannot tell which of {len(counterparts)} recorded calls it corresponds to"
         )
     elif paired is not None and not paired.has_outcome:
         reason, paired = f"{reason}, {_UNKNOWN}", None

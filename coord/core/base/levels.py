@@ -84,7 +84,8 @@ new level. The level never goes down.
               idle journals are sealed
     level 10  the depth of a limit's key follows from all ancestors, also for nodes and forks;
               a promotion pauses no schedule that was stored without a version, or that another
-              application declares; a fork whose board cannot be rewound gets a copy of it
+              application declares; a fork whose board cannot be rewound gets a copy of it;
+              journal entries carry marks; an operator can keep a run's outcomes before it is parked
 
 Levels up to 9 are released, so their rules must not change.
 

@@ -226,3 +226,8 @@ def test_the_examples_and_the_manual_are_clean(tmp_path):
     found = {name: nondeterminism_warnings(one) for name, one in registries.items()}
     assert found.pop("planted")
     assert {name: warnings for name, warnings in found.items() if warnings} == {}
+
+
+def test_a_method_of_a_compiled_pattern_is_not_a_read(load):
+    module = load("import re\nWORD = re.compile('a')\n" + app("x = WORD.sub('b', 'a')"))
+    assert not nondeterminism_warnings(module.agent.registry)

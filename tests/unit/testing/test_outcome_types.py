@@ -84,19 +84,19 @@ MISMATCHES = [
 async def test_a_mismatch_is_recorded_and_a_fix_does_not_pay_again(app, body, value, wrong, right):
     seen = []
     await app.deploy(body, paid(app, value, wrong), seen)
-    for returns in wrong, right:
-        with pytest.raises(TaskFailedError, match=r"its return annotation.*outcome is recorded"):
-            await app.result()
-        await app.deploy(body, paid(app, value, returns), seen)
-        await app.tasks.retry(app.task.task_id)
+    with pytest.raises(TaskFailedError, match=r"its return annotation.*value is recorded"):
+        await app.result()
+    await app.deploy(body, paid(app, value, right), seen)
+    await app.tasks.retry(app.task.task_id)
     await app.result()
     assert (seen, app.calls) == ([value], ["paid"])
 
 
-async def test_a_new_key_runs_a_step_with_a_wrong_value_again(app):
+@pytest.mark.parametrize("body", [step, branch, blocking_step])
+async def test_a_retry_runs_a_step_with_a_wrong_value_again(app, body):
     seen = []
-    await app.deploy(step, paid(app, None, Reply), seen)
-    await app.deploy(branch, paid(app, {"text": "a"}, Reply), seen)
+    await app.deploy(body, paid(app, None, Reply), seen)
+    await app.deploy(body, paid(app, {"text": "a"}, Reply), seen)
     await app.tasks.retry(app.task.task_id)
     await app.result()
     assert seen == [Reply(text="a")]

@@ -8,9 +8,53 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 
 _PROGRAMS: Final = "tests/property/test_replay_programs.py"
 _IDENTITY: Final = "tests/unit/testing/test_replay_identity.py"
+_INVARIANTS: Final = "tests/unit/testing/test_replay_invariants.py"
+_VERIFIER: Final = "agentnode/replay/changes/verifier.py"
 _FAILURES: Final = "tests/unit/testing/test_replay_failures.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "rejected-approval-is-skipped",
+        _VERIFIER,
+        "return self.is_edited or self.role in (Role.DECISION, Role.EFFECT)",
+        "return self.role is Role.EFFECT",
+        _INVARIANTS,
+    ),
+    mutant(
+        "keep-skips-a-decision",
+        _VERIFIER,
+        "or (record.role is Role.DECISION and is_gone(record))",
+        "",
+        _INVARIANTS,
+    ),
+    mutant(
+        "commitment-loses-its-basis",
+        _VERIFIER,
+        "        if call.skipped:\n",
+        "        if False:\n",
+        _INVARIANTS,
+    ),
+    mutant(
+        "lambda-gets-another-outcome",
+        _VERIFIER,
+        "return match.has_same_body or match.is_only_edit",
+        "return True",
+        _INVARIANTS,
+    ),
+    mutant(
+        "closure-keeps-a-stale-outcome",
+        _VERIFIER,
+        "if match.may_differ and not match.has_same_values:",
+        "if False:",
+        _INVARIANTS,
+    ),
+    mutant(
+        "renamed-step-is-paid-to-find-out",
+        _VERIFIER,
+        "if (record.is_edited or record.is_paid or record.must_be_reached) and is_gone(record)",
+        "if False",
+        _INVARIANTS,
+    ),
     mutant(
         "outcomes-replay-in-the-order-of-the-calls",
         "agentnode/replay/order.py",

@@ -1,0 +1,306 @@
+"""An edit never makes a run skip a decision, repeat an action or use another call's outcome."""
+
+import pytest
+
+from tests.support.edited_files import EditedApp
+from tests.support.offline import verdicts
+
+
+@pytest.fixture
+async def app(cluster, tmp_path):
+    return EditedApp(cluster, tmp_path)
+
+
+REFUND = """
+    LIMIT = 100
+
+    async def charge(order: str) -> str:
+        return act(f"pay {order} {bool(current_context().idempotency_key)}")
+
+    @task
+    async def work(ctx: Context) -> str:
+        for order in ORDERS:
+            if 150 > LIMIT:
+                try:
+                    await ctx.approve("refund", order)
+                except ApprovalRejectedError:
+                    return "rejected"
+            await PAYMENT
+        return "paid"
+
+    @task
+    async def child(order: str) -> str:
+        return await pay(order)
+"""
+PAYMENTS = [
+    "ctx.once(pay, order, key=order)",
+    "ctx.step(pay, order)",
+    "ctx.step(charge, order)",
+    "ctx.call(child, order)",
+    "ctx.send('bank', order)",
+    "ctx.sleep(1)",
+]
+SKIPS = [("LIMIT = 100", "LIMIT = 200"), ("150 > LIMIT", "150 < LIMIT")]
+
+
+@pytest.mark.parametrize("edit", SKIPS)
+@pytest.mark.parametrize("payment", PAYMENTS)
+@pytest.mark.parametrize("head", ["for order in ORDERS:", "if order := 'a':"])
+async def test_a_rejected_refund_is_not_paid(app, head, payment, edit):
+    text = REFUND.replace("for order in ORDERS:", head).replace("PAYMENT", payment)
+    await app.start(text.replace("ORDERS", "'ab'"))
+    await app.deploy(*edit)
+    await app.decide("refund", approve=False)
+    assert "'approve refund' of entry 1 was skipped" in await app.parked()
+    await app.resolve(keep=True)
+    assert "--keep never skips a decision" in await app.parked()
+    await app.deploy()
+    assert (await app.result(), app.ledger) == ("rejected", [])
+
+
+@pytest.mark.parametrize(
+    "wait",
+    [
+        "ctx.wait('go')",
+        "ctx.wait('go', key='k')",
+        "ctx.wait('go', key='k', timeout_ms=days(1))",
+        "asyncio.gather(ctx.wait('go'), ctx.sleep(hours(1)))",
+        "asyncio.gather(ctx.wait('go'), ctx.wait('other'))",
+    ],
+)
+@pytest.mark.parametrize("is_checkpointed", [False, True])
+@pytest.mark.parametrize("edit", [SKIPS[0], ("dollars > LIMIT", "dollars > 2 * LIMIT")])
+async def test_a_signal_is_a_decision_too(app, wait, is_checkpointed, edit):
+    await app.start(f"""
+        LIMIT = 100
+
+        @task
+        async def work(ctx: Context) -> None:
+            for dollars in [1, 150][ctx.checkpoint_json(0):]:
+                if dollars > LIMIT:
+                    await {wait}
+                await ctx.once(pay, str(dollars), key=str(dollars))
+                if {is_checkpointed}:
+                    ctx.save_checkpoint(1)
+    """)
+    await app.deploy(*edit)
+    assert await verdicts(app.cluster.client, app.agent) == {"parked": 1}
+    await app.signal("go", False)
+    assert "was skipped" in await app.parked()
+    await app.resolve(keep=True)
+    assert "--keep never skips a decision" in await app.parked()
+    assert app.ledger == ["pay 1"]
+
+
+async def test_a_rerun_discards_a_decision_that_the_code_no_longer_asks_for(app):
+    await app.start(REFUND.replace("ORDERS", "'a'").replace("PAYMENT", PAYMENTS[0]))
+    await app.deploy(*SKIPS[0])
+    await app.decide("refund")
+    await app.resolve(rerun=True)
+    assert (await app.result(), app.ledger) == ("paid", ["pay a"])
+
+
+ACTION = """
+    async def charge(order: str) -> str:
+        return act(f"pay {order}") + current_context().idempotency_key[:0]
+
+    @task
+    async def child(order: str) -> str:
+        return await pay(order)
+
+    @task
+    async def work(ctx: Context) -> list[str]:
+        receipts = [await CALL for order in "ab"]
+        await END
+        return receipts
+"""
+RENAMES = [
+    ("ctx.once(pay, order, key=order)", ("key=order", "key=f'pay {order}'")),
+    ("ctx.step(charge, order)", ("charge", "take_money")),
+    ("ctx.step(charge, order)", ("step(charge, order)", "step(lambda: charge(order))")),
+    ("ctx.step(charge, order)", ("step(charge, order)", "once(charge, order, key=order)")),
+    ("ctx.call(child, order)", ("child", "cashier")),
+]
+
+
+@pytest.mark.parametrize("end", ["ctx.wait('go')", "ctx.sleep(seconds(50))"])
+@pytest.mark.parametrize(("call", "edit"), RENAMES)
+async def test_a_renamed_action_parks_before_it_happens_again(app, call, edit, end):
+    await app.start(ACTION.replace("CALL", call).replace("END", end))
+    await app.deploy(*edit)
+    assert await verdicts(app.cluster.client, app.agent) == {"parked": 1}
+    await app.signal()
+    assert await app.parked()
+    await app.resolve(keep=True)
+    assert await app.result() == ["did pay a", "did pay b"]
+    assert app.ledger == ["pay a", "pay b"]
+
+
+async def test_a_renamed_key_in_a_gather_is_not_excused_by_its_sibling(app):
+    await app.start("""
+        @task
+        async def work(ctx: Context) -> None:
+            await asyncio.gather(ctx.once(pay, "a", key="a"), ctx.once(ask, "b", key="b"))
+            await ctx.sleep(seconds(50))
+    """)
+    for edit in ('key="a"', 'key="c"'), ('key="b"', 'key="c"'):
+        await app.deploy(*edit)
+        await app.cluster.advance(60)
+        assert "has another key" in await app.parked()
+    assert app.ledger == ["pay a", "ask b"]
+
+
+@pytest.mark.parametrize("stop", ["await asyncio.sleep(3_600)", "raise TimeoutError"])
+async def test_a_step_that_may_have_charged_keeps_its_idempotency_key(app, stop):
+    await app.start(f"""
+        async def charge() -> None:
+            act(current_context().idempotency_key)
+            {stop}
+
+        @task
+        async def work(ctx: Context) -> None:
+            await ctx.step(charge)
+    """)
+    app._workers.kill()
+    await app.deploy("charge", "take_money")
+    if (await app.task.info()).finished:
+        await app.tasks.retry(app.task.task_id)
+    await app.cluster.advance(60)
+    assert "'charge' of entry 1 was skipped, whose outcome is unknown" in await app.parked()
+    assert len(set(app.ledger)) == 1
+
+
+ARTICLE = """
+    @task
+    async def work(ctx: Context) -> str:
+        text = await ctx.step(ask, "tides", key="draft")
+        await ctx.send("editors", text)
+        await ctx.wait("go")
+        return text
+"""
+
+
+@pytest.mark.parametrize("edit", [('key="draft"', 'key="first"'), (', key="draft"', "")])
+async def test_another_key_does_not_replace_the_text_that_was_approved(app, edit):
+    await app.start(ARTICLE)
+    await app.deploy(*edit)
+    await app.signal()
+    assert "has another key" in await app.parked()
+    await app.resolve(keep=True)
+    assert (await app.result(), app.ledger) == ("tides 1", ["ask tides"])
+
+
+SEND = 'await ctx.send("editors", text)'
+
+
+@pytest.mark.parametrize(
+    ("edit", "ledger"),
+    [
+        ((SEND, "pass"), []),
+        ((SEND, f"await ctx.step(act, 'log'); {SEND}"), ["log"]),
+        (('ask, "tides"', "ask, 'moons'"), []),
+    ],
+)
+async def test_edits_that_keep_the_past_continue(app, edit, ledger):
+    await app.start(ARTICLE)
+    await app.deploy(*edit)
+    await app.signal()
+    assert (await app.result(), app.ledger) == ("tides 1", ["ask tides", *ledger])
+
+
+@pytest.mark.parametrize("added", ["ctx.once(pay, 'a', key='a')", "ctx.send('log', 'a')"])
+async def test_an_inserted_action_runs_only_if_an_operator_allows_it(app, added):
+    await app.start(ARTICLE)
+    await app.deploy(SEND, f"await {added}; {SEND}")
+    await app.signal()
+    assert "--keep lets the new call run" in await app.parked()
+    assert app.ledger == ["ask tides"]
+    await app.resolve(keep=True)
+    assert await app.result() == "tides 1"
+    assert (await app.cluster.client.mailboxes.send("editors", "next")).offset == 2
+
+
+async def test_a_step_may_not_take_the_place_of_an_action(app):
+    await app.start(ARTICLE)
+    await app.deploy(SEND, "await ctx.step(act, 'mail')")
+    await app.signal()
+    assert "step 'send' of entry 2 was skipped" in await app.parked()
+
+
+LAMBDAS = """
+    @task
+    async def work(ctx: Context) -> str:
+        qq = "refund?"
+        await ctx.step(lambda: ask("notes on " + qq))
+        await ctx.wait("first")
+        reply = await ctx.step(lambda: ask("reply to " + qq))
+        await ctx.wait("go")
+        return reply
+"""
+NOTES = 'await ctx.step(lambda: ask("notes on " + qq))'
+
+
+@pytest.mark.parametrize(
+    ("edit", "reply"),
+    [
+        (("qq", "question"), "reply to refund? 2"),
+        (("reply to", "answer"), "reply to refund? 2"),
+        ((NOTES, "pass"), "reply to refund? 2"),
+        ((NOTES, "pass", "qq", "question"), None),
+        ((NOTES, "pass", "reply to", "answer"), None),
+        (('"refund?"', '"return?"'), None),
+    ],
+)
+async def test_an_edited_lambda_gets_its_own_outcome_or_none(app, edit, reply):
+    await app.start(LAMBDAS)
+    await app.signal("first")
+    await app.deploy(*edit)
+    await app.signal()
+    assert await app.parked() if reply is None else await app.result() == reply
+    if NOTES in edit and reply is None:
+        await app.resolve(keep=True)
+        assert "--keep cannot tell" in await app.parked()
+    assert len(app.ledger) == 2
+
+
+async def test_a_lambda_that_has_not_run_does_not_get_a_removed_ones_outcome(app):
+    await app.start(LAMBDAS.replace('wait("first")', "sleep(seconds(50))"))
+    await app.deploy(NOTES, "pass")
+    await app.cluster.advance(60)
+    await app.signal()
+    assert await app.result() == "reply to refund? 2"
+
+
+@pytest.mark.parametrize(
+    "edit", [("order = ", "await ctx.uuid(); order = "), ("trace = await ctx.uuid()", "pass")]
+)
+async def test_equal_calls_are_not_paired_by_order_once_their_number_changes(app, edit):
+    await app.start("""
+        @task
+        async def work(ctx: Context) -> str:
+            trace = await ctx.uuid()
+            order = str(await ctx.uuid())
+            await ctx.once(pay, order, key="pay")
+            await ctx.wait("go")
+            return f"pay {order}"
+    """)
+    await app.deploy(*edit)
+    await app.signal()
+    assert await app.parked()
+    await app.deploy()
+    assert [await app.result()] == app.ledger
+
+
+async def test_a_closure_runs_again_after_the_step_that_it_builds_on(app):
+    await app.start("""
+        @task
+        async def work(ctx: Context) -> str:
+            text = await ctx.step(ask, "old")
+            pdf = await ctx.step(lambda: f"PDF of {text}")
+            if "old" in text:
+                raise PermanentError("invalid")
+            return pdf
+    """)
+    await app.deploy('ask, "old"', 'ask, "new"')
+    await app.tasks.retry(app.task.task_id)
+    assert await app.result() == "PDF of new 2"
