@@ -45,7 +45,7 @@ class Marker:
         self.source = str(source)
         self.code = "" if self.program is None else self.program.mark
         self.deploy = self.source, self.code
-        self.names: Container[str] = () if self.program is None else self.program.whole.names
+        self.names = set[str]() if self.program is None else self.program.whole.names
         # The IDs of the objects that outlive the run.
         self.shared: Container[int] = () if self.program is None else self.program.whole.objects
         self.checkpoint = checkpoint_mark(checkpoint)
@@ -98,10 +98,11 @@ class Marker:
         is_concurrent = is_step and not (self._branches.thread or self._branches.alone)
         deploy = ("", "") if is_step and self.is_deploy_marked else self.deploy
         values, place = call.target, ""
-        if is_of_application(call) and not call.target:
-            values = captured_mark(captured_values(call.function, self.shared))
-            function = inner_function(call.function)
-            if name_of(function) == "<lambda>" and origin.callers:
+        function = inner_function(call.function)
+        is_nested = type(function) is FunctionType and "<" in function.__qualname__
+        if is_nested and not call.target and is_of_application(call):
+            values = captured_mark(captured_values(function, self.shared))
+            if function.__name__ == "<lambda>":
                 place = next(filter(None, (one.place_of(function) for one in origin.callers)), "")
         name = name_of(call.function)[:MAX_FUNCTION_CHARS] if call.named else ""
         return str(
@@ -120,7 +121,7 @@ class Marker:
     def _flags(self, call: Call) -> str:
         is_wait = call.kind is Kind.WAIT
         words = wait_words(call.args) if is_wait else (step_word(name_of(call.function)),)
-        flags = "" if any(one in self.names for one in words) else UNNAMED
+        flags = UNNAMED if self.names.isdisjoint(words) else ""
         if self._saved_at:
             stack = flow.stack_of(self._branches)
             if flow.comes_after(flow.position_of(stack), self._saved_at):

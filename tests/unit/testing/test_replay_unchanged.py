@@ -421,7 +421,8 @@ async def test_a_method_that_changes_its_object_is_reported(deploys, warned):
 
 
 async def test_moving_a_step_into_a_thread_keeps_its_identity_and_its_type(app):
-    model = "class Page(BaseModel):\n    text: str\ndef render(text) -> Page:\n    return Page(text=act(text))\n"
+    model = "class Page(BaseModel):\n    text: str\n"
+    model += "def render(text) -> Page:\n    return Page(text=act(text))\n"
     lines = "page = await ctx.step(render, 'a')", "await ctx.wait('go')", "return page.text"
     await app.start(model + handler(*lines))
     await app.deploy("step(render", "step(asyncio.to_thread, render")
