@@ -92,6 +92,15 @@ async def park(ctx: BaseContext, reason: str) -> NoReturn:
     await ctx._run.refuse(ctx._run.origin(), reason)
 
 
+def answer_for(ctx: BaseContext, is_own: Callable[[str], bool]) -> None:
+    """Let a replay leave out the recorded waits with these keys or signals, because the adapter
+    holds each tool call to its decision itself."""
+    guard = ctx._run.guard
+    for fact in () if guard is None else guard.past.facts.values():
+        address = fact.slot.address
+        fact.is_excused |= address.kind is Kind.WAIT and is_own(address.identity)
+
+
 def was_parked(ctx: BaseContext, reason: str) -> bool:
     """Return whether the run was last parked for this reason."""
     guard = ctx._run.guard

@@ -13,14 +13,17 @@ import sys
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from types import CodeType, FrameType
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 from agentnode.replay.branches import Branch, Branches
 from agentnode.replay.hints import code_of
 from agentnode.replay.program import Program, Reach
 
-_BELOW_THE_HANDLER: Final = ("agentnode.runners.", "concurrent.futures.", "threading.")
-_EVENT_LOOP: Final = ("asyncio.base_events.", "asyncio.events.", "asyncio.runners.", "uvloop.")
+# The code that starts a handler, a branch or a thread.
+_RUNTIME: Final = (
+    *("agentnode.runners.", "concurrent.futures.", "threading."),
+    *("asyncio.base_events.", "asyncio.events.", "asyncio.runners.", "uvloop."),
+)
 _SAVE: Final = "save_checkpoint"
 _JUMPS: Final = frozenset(dis.hasjrel + dis.hasjabs)
 _LEAVING: Final = ("RETURN_VALUE", "RETURN_CONST", "RAISE", "RERAISE", "JUMP_FORWARD", "JUMP_BACK")
@@ -42,16 +45,16 @@ def stack_of(branches: Branches, thread: int = 0) -> list[FrameType]:
     """Return the frames outside the SDK that have led to the current call, outermost first. They
     include those of the branches that started this one. `thread` is the caller's, if it is not the
     current one."""
-    if branches.thread:
-        frames = sys._current_frames() if thread else {}
-        own = _thread_frames(frames.get(thread) if thread else sys._getframe(), None)
-        is_root = (thread or threading.get_ident()) == branches.thread
-        root = () if is_root else _thread_frames(sys._current_frames().get(branches.thread), None)
-        return _outside_sdk([*root, *own])
-    branch = branches.running()
-    own = _thread_frames(sys._getframe(), getattr(branch.work, "cr_frame", None))
-    ancestors = list(branch.lineage())[:0:-1]
-    return _outside_sdk([*[frame for one in ancestors for frame in suspended_frames(one)], *own])
+    if not branches.thread:
+        branch = branches.running()
+        ancestors = [
+            frame for one in list(branch.lineage())[:0:-1] for frame in suspended_frames(one)
+        ]
+        return _outside_sdk([*ancestors, *_own_frames(getattr(branch.work, "cr_frame", None))])
+    frames: list[FrameType] = []
+    for one in dict.fromkeys((branches.thread, thread or threading.get_ident())):
+        frames += _own_frames(None) if one == threading.get_ident() else _frames_of_thread(one)
+    return _outside_sdk(frames)
 
 
 def position_of(stack: Sequence[FrameType]) -> Position:
@@ -115,15 +118,25 @@ def ahead_of(program: Program, branches: Branches, stack: Sequence[FrameType]) -
     return reach if stack and reach.is_complete else None
 
 
-def _thread_frames(frame: FrameType | None, outermost: FrameType | None) -> list[FrameType]:
-    found: list[FrameType] = []
-    while frame is not None:
-        if not f"{frame.f_globals.get('__name__')}.".startswith(_BELOW_THE_HANDLER + _EVENT_LOOP):
-            found.append(frame)
-        elif found:  # a blocked thread has such frames at its top as well
-            break
+def _own_frames(outermost: FrameType | None) -> list[FrameType]:
+    found, frame = list[FrameType](), cast("FrameType | None", sys._getframe())
+    while frame is not None and not _is_runtime(frame):
+        found.append(frame)
         frame = None if frame is outermost else frame.f_back
     return found[::-1]
+
+
+def _frames_of_thread(thread: int) -> list[FrameType]:
+    """A thread that waits for the event loop has frames of the runtime at its top as well."""
+    found, frame = [], sys._current_frames().get(thread)
+    while frame is not None:
+        found += [] if _is_runtime(frame) else [frame]
+        frame = frame.f_back
+    return found[::-1]
+
+
+def _is_runtime(frame: FrameType) -> bool:
+    return f"{frame.f_globals.get('__name__')}.".startswith(_RUNTIME)
 
 
 def _outside_sdk(frames: Iterable[FrameType]) -> list[FrameType]:

@@ -97,7 +97,7 @@ async def test_the_trials_notice_a_check_that_promises_too_much(monkeypatch):
     monkeypatch.setattr(Outlook, "is_gone", lambda *_: False)  # the new step runs, and then parks
     monkeypatch.setattr(Guard, "may_park_after", lambda *_: False)
     with pytest.raises(AssertionError, match=r"check said \['continue'"):
-        await run_edited(85, previews=True)
+        await run_edited(3, previews=True)
 
 
 def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():

@@ -17,7 +17,7 @@ from pydantic_ai.durable_exec import JSON_CODEC
 from pydantic_ai.exceptions import ApprovalRequired, SkipToolExecution
 from pydantic_ai.external_events import ExternalEventError
 
-from agentnode.handler.adapters import may_park_later, note_read, park
+from agentnode.handler.adapters import answer_for, may_park_later, note_read, park
 from coord.integrations.agent_steps import AgentSteps, digest
 from coord.integrations.pydantic_ai.decisions import FIELDS, Asker, collect, signal_of
 
@@ -55,6 +55,10 @@ class Approvals:
                 note_read(steps.ctx, key)
                 # Release 0.3.0 did not record the turn.
                 self._requests.setdefault(record.get("turn", turn), []).append(request)
+        if signals := tuple(
+            one.record["signal"] for turn in self._requests.values() for one in turn
+        ):
+            answer_for(steps.ctx, lambda name: name.startswith(signals))
 
     def note_step(self, key: str) -> None:
         """Begin a new turn if the step that has finished was a model request."""

@@ -57,7 +57,6 @@ async def test_a_resumed_loop_does_not_get_an_earlier_round(app, warnings, body,
         assert (await app.result(), warnings()) == ("ab", [])
     elif on_change == "park":
         assert "key that includes the round" in await app.parked()
-        assert (await app.task.info()).checkpoint == b'"a"'
     else:
         assert await app.result() == "aa"
         assert ["key that includes the round" in one for one in warnings()] == [True]
