@@ -161,7 +161,6 @@ class BaseContext:
                 f"a checkpoint can have at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
             )
         self._run.save_checkpoint(data)
-        self._held.report(checkpoint=data)
         self._tell()
 
     def report_progress(self, fraction: float) -> None:

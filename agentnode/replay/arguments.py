@@ -5,12 +5,15 @@ so that an outcome is not returned for other data. Objects such as clients are l
 
 from __future__ import annotations
 
+import functools
 import inspect
 import json
 import re
+import zlib
 from collections.abc import Container, Mapping
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from types import FunctionType
 from typing import Any, Final
 
@@ -23,10 +26,10 @@ _MAX_ARGUMENTS: Final = 32
 _ARGUMENT_CHARS: Final = 2
 TARGET_CHARS: Final = 4
 _MAX_MASKED_BYTES: Final = 4_096
-# A UUID, a date, a time of day, a long number or a hexadecimal token.
-_VOLATILE: Final = re.compile(
-    rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\d|\d\d?(:\d\d)+(\.\d+)?"
-    rb"|\d+\.\d{3,}|[0-9a-f]{10,}(\.\d+)?"
+_SAMPLE: Final = 16
+# A date, a time of day, a fraction of a second, or a Unix time from seconds to nanoseconds.
+_TIMES: Final = re.compile(
+    rb"\d{4}-\d\d-\d\d|\d\d?(:\d\d)+(\.\d+)?|\d+\.\d{3,}|\b(1[7-9]|2[0-4])\d{8}(\d{3}){0,3}(\.\d+)?\b"
 )
 
 
@@ -86,17 +89,34 @@ def plain_text(value: Any) -> str:
         return plain_text(list(value.items())) if _has_flat_keys(value) else "null"
 
 
+def sampled_text(value: Any) -> str:
+    """Like `plain_text`, but in bounded time, for what a closure merely happens to capture. A long
+    container counts by its size and its ends."""
+    if type(value) in (str, bytes) and len(value) > _MAX_MASKED_BYTES:
+        return _long_text(value)
+    if type(value) in (list, tuple, dict) and len(value) > 2 * _SAMPLE:
+        items = value.items() if type(value) is dict else value
+        value = len(value), [*islice(items, _SAMPLE), *islice(reversed(items), _SAMPLE)]
+    return plain_text(value)
+
+
+@functools.lru_cache(2)
+def _long_text(value: str | bytes) -> str:
+    return digest(plain_text(value), 16)
+
+
 def captured_mark(values: Mapping[str, Any]) -> str:
     """Return the mark for captured values. It does not depend on the names of their variables."""
-    texts = sorted(text for text in map(plain_text, values.values()) if text != "null")
+    texts = sorted(text for text in map(sampled_text, values.values()) if text != "null")
     return digest(str(texts)) if texts else ""
 
 
 def target_mark(destination: object, content: bytes = b"") -> str:
     """Return the `Call.target` of a command. Its second half stands for the content without the
-    parts that look like a time or a token."""
-    rest = _VOLATILE.sub(b"", content[:_MAX_MASKED_BYTES]).decode("latin-1")
-    return digest(plain_text(destination), TARGET_CHARS) + digest(rest, TARGET_CHARS)
+    parts that look like a time."""
+    head, rest = _TIMES.sub(b"", content[:_MAX_MASKED_BYTES]), content[_MAX_MASKED_BYTES:]
+    masked = f"{zlib.crc32(rest, zlib.crc32(head))}"
+    return digest(plain_text(destination), TARGET_CHARS) + digest(masked, TARGET_CHARS)
 
 
 def argument_marks(call: Call) -> str:
@@ -121,6 +141,13 @@ def parameter_name(call: Call, name: str) -> str:
         names = [one.name for one in parameters if one.kind < one.VAR_POSITIONAL]
         return names[int(name.removeprefix("#")) - 1]
     return name
+
+
+def public_attributes(owner: Any) -> dict[str, Any]:
+    """Return the public scalar attributes of an object, and the sizes of its containers."""
+    members = list(getattr(owner, "__dict__", {}).items())
+    sized = ((name, len(one) if type(one) in (list, dict, set) else one) for name, one in members)
+    return {name: one for name, one in sized if _is_scalar(one) and not name.startswith("_")}
 
 
 def _is_scalar(value: object) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 import json
 import threading
 from collections.abc import Callable, Sequence
+from functools import partial
 from types import FunctionType, MethodType
 from typing import Any
 
@@ -18,19 +19,21 @@ from agentnode.replay.arguments import (
     inner_function,
     is_of_application,
     parameter_name,
-    plain_text,
+    public_attributes,
 )
 from agentnode.replay.calls import Call, Kind
+from agentnode.replay.changes.blocking import busy_branches
 from agentnode.replay.history import KEY_READ, Aside
 from agentnode.replay.marks import hints_text
 from agentnode.replay.matching import WAITS_LEVEL
-from agentnode.replay.mutations import IMMUTABLE, Containers
+from agentnode.replay.mutations import IMMUTABLE, Containers, OverwrittenError, UnstorableError
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Slot
 from coord.client.mailboxes.types import MAILBOX_LABEL
 
+_MAX_BRANCHES = 256
 _CAPTURED = "captured "  # begins the name of a captured value
 
 
@@ -49,6 +52,11 @@ def before_call(run: Run, call: Call, slot: Slot, *, is_command: bool) -> list[J
         for (model, name), (recorded_name, data) in zip(call.generated, values, strict=False):
             if name == recorded_name and snapshots.is_complete(data):
                 vars(model)[name] = snapshots.restore(data, name, run.lost)
+                run.warn_once(
+                    "generated",
+                    f"{type(model).__name__}.{name} gets its recorded value back only at {call}, so"
+                    " code that reads it earlier sees a new one: use ctx.uuid() or ctx.now()",
+                )
     elif call.generated and run.held.claim.feature_level >= WAITS_LEVEL:
         values = [[name, snapshots.snapshot(getattr(one, name))] for one, name in call.generated]
         token = run.held.claim.fencing_token
@@ -93,33 +101,68 @@ class Given:
             captured = captured_values(call.function, shared)
             values |= {_CAPTURED + name: one for name, one in captured.items()}
         self._containers = Containers(values, shared)
+        self._captured = [one for one in self._containers.roots if one.startswith(_CAPTURED)]
+        self._is_alone = run.branches.is_sequential
+        if not self._is_alone and self._containers.roots and run.order.is_open:
+            run.order.on_quiet = partial(_look_for_busy_branches, run)
+            run.order.resume()
         function = inner_function(call.function)
         owner = function.__self__ if type(function) is MethodType else None
         self._owner = None if id(owner) in shared or isinstance(owner, type) else owner
-        self._attributes = _attributes_of(self._owner)
+        self._attributes = public_attributes(self._owner)
 
     def changes(self, slot: Slot) -> Sequence[JournalWrite]:
         """Return the aside for what the call has changed, if it has changed anything."""
         run = self._run
-        if self._owner is not None and _attributes_of(self._owner) != self._attributes:
+        if self._owner is not None and public_attributes(self._owner) != self._attributes:
             run.warn_once(
                 "object",
                 f"{self._call} changed its object, a {type(self._owner).__name__}. A replayed step"
                 " does not run, so the change is lost after a restart: return the new value",
             )
-        if run.held.claim.feature_level < WAITS_LEVEL or not (found := self._containers.changes()):
+        if not (changed := self._containers.changed):
             return ()
-        return [Aside.CHANGES.item(slot, found, run.held.claim.fencing_token)]
+        is_own = self._is_alone or not (run.branches.thread or run.branches.has_been_busy)
+        if is_own and run.held.claim.feature_level >= WAITS_LEVEL:
+            record = self._containers.record(changed)
+            return [Aside.CHANGES.item(slot, record, run.held.claim.fencing_token)]
+        if not all(one.startswith(_CAPTURED) for one in changed):
+            run.warn_once(
+                "arguments",
+                f"the arguments of {self._call} changed while it ran. Another branch may have done"
+                " that, so a replay does not repeat it: return the new value",
+            )
+        return ()
 
     def replay(self, record: bytes) -> str:
         """Make the recorded changes. Return why the run cannot continue, or ""."""
-        for name, problem in self._containers.apply(record).items():
-            remedy = f"a replay cannot repeat that, because {problem}. Return the new value instead"
-            if not name.startswith(_CAPTURED):
-                argument = parameter_name(self._call, name)
-                return f"{self._call} changed its argument {argument!r}, and {remedy}"
-            self._run.warn_once("arguments", f"{self._call} changed the {name}, and {remedy}")
+        for name, error in self._containers.apply(record, self._present_name).items():
+            is_captured = name.startswith(_CAPTURED)
+            what = name if is_captured else f"argument {parameter_name(self._call, name)!r}"
+            text = (
+                f"{self._call} changed its {what}, and a replay cannot repeat that, because"
+                f" {error}. Return the new value instead"
+            )
+            # Only reading a captured variable is common, and another branch may be the writer.
+            is_doubtful = is_captured and isinstance(error, UnstorableError)
+            if not (is_doubtful or isinstance(error, OverwrittenError)):
+                return text
+            self._run.warn_once("arguments", text)
         return ""
+
+    def _present_name(self, name: str) -> str:
+        """An edit may have renamed the only container that the function captures."""
+        is_gone = name.startswith(_CAPTURED) and name not in self._captured
+        return self._captured[0] if is_gone and len(self._captured) == 1 else name
+
+
+def _look_for_busy_branches(run: Run) -> None:
+    """A replay repeats at the same moment only what branches do in reaction to durable calls."""
+    branches = run.branches
+    # Looking at a great many branches after every outcome would take quadratic time.
+    branches.has_been_busy |= branches.count > _MAX_BRANCHES or any(busy_branches(branches))
+    if branches.has_been_busy or branches.alone:
+        run.order.on_quiet = None
 
 
 def given_to(run: Run, call: Call) -> Given | None:
@@ -157,18 +200,3 @@ async def keep_unread(run: Run, slot: Slot, outcome: bytes, changes: Sequence[ob
     It is not the step's outcome, so a retry that still cannot read it runs the step again."""
     if not changes and run.held.claim.feature_level >= WAITS_LEVEL:
         await run.journal.write_in_order(Aside.UNREAD.item(slot, outcome))
-
-
-def _attributes_of(owner: Any) -> list[object]:
-    """Return the public plain attributes of an object. A container counts by its size only."""
-    members = getattr(owner, "__dict__", {})
-    return [
-        (
-            name,
-            len(one)
-            if type(one) in (list, dict, set)
-            else type(one) in IMMUTABLE and plain_text(one),
-        )
-        for name, one in list(members.items())
-        if not name.startswith("_")
-    ]

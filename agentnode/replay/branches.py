@@ -79,6 +79,7 @@ class Branches:
         self._describer = describer
         self._root_task: asyncio.Task[Any] | None = None
         self.thread = 0  # the handler's own, if it runs in one
+        self.has_been_busy = False  # see `asides.Given`
         self.cancelled: set[str] = set()  # hints and their stable parts
         self._older_threads: list[threading.Thread] = []
         self._others: dict[asyncio.Task[Any], Branch] = {}
@@ -134,6 +135,11 @@ class Branches:
 
     def __iter__(self) -> Iterator[Branch]:
         return iter(self._others.values())
+
+    @property
+    def count(self) -> int:
+        """The number of branches besides the root."""
+        return len(self._others)
 
     def of(self, task: asyncio.Task[Any] | None) -> Branch:
         """Return the branch of a task."""

@@ -5,6 +5,7 @@ classes that are loaded, and its instance is filled with plain data."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 from collections.abc import Iterator
@@ -14,7 +15,7 @@ import pydantic
 import pydantic_core
 
 from agentnode.base.outcome import text_of
-from agentnode.errors import ReplayError, StepFailedError
+from agentnode.errors import ReplayError, StepFailedError, TaskSuspended
 from agentnode.replay import inert
 from agentnode.replay.snapshots import (
     Lost,
@@ -208,3 +209,7 @@ def lost_value(what: str) -> ReplayError:
         f"{what} is not plain data, so it was not recorded. Handle the exception inside the step,"
         " and return or raise what the handler needs"
     )
+
+
+class Unwinding(asyncio.CancelledError, TaskSuspended):
+    """The suspension of a coroutine. As a cancellation, it cannot become a result of `gather`."""

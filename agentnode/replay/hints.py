@@ -79,6 +79,7 @@ class Code:
         self.is_entry_point = f"{module}.".startswith(_ENTRY_POINTS)
         self.is_library = f"{module}.".startswith(_LIBRARIES)
         self._frames: dict[int, str] = {}
+        self._targets: dict[str, str] = {}
         self._defaults: tuple[object, str] = None, ""  # the last ones, and their text
 
     @functools.cached_property
@@ -99,6 +100,15 @@ class Code:
         others = [_shape(one) if one is not own else "" for one in self._lambdas]
         shape = "" if _shape(own) in others else _shape(own)
         return digest(str(len(others)), 1) + digest(str(others), _CODE_CHARS - 1) + shape
+
+    def target_of(self, site: str) -> str:
+        """Return the mark of the variable that gets the result of the call at a site, or ""."""
+        part = site[-_FRAME_CHARS:]
+        if part not in self._targets:
+            offset = next((at for at, one in self._frames.items() if one == part), None)
+            name = "" if offset is None else _assigned_after(self._code, offset)
+            self._targets[part] = name and f"={digest(name, _CODE_CHARS)}"
+        return self._targets[part]
 
     @functools.cached_property
     def _lambdas(self) -> list[CodeType]:
@@ -155,6 +165,18 @@ def code_of(code: CodeType, names: Mapping[str, Any]) -> Code:
             _codes.clear()
         found = _codes[id(code)] = Code(code, str(names.get("__name__", "")))
         return found
+
+
+def _assigned_after(code: CodeType, offset: int) -> str:
+    """Return the variable that the statement around an instruction assigns, or ""."""
+    every = list(dis.get_instructions(code))
+    lines = [one.positions.lineno or 0 if one.positions else 0 for one in every]
+    start = max((at for at, one in enumerate(every) if one.offset <= offset), default=0)
+    for one, line in zip(every[start:], lines[start:], strict=True):
+        if one.opname.startswith(("STORE_FAST", "STORE_DEREF")):
+            name = one.argval if isinstance(one.argval, str) else one.argval[0]
+            return str(name) if line <= lines[start] else ""
+    return ""
 
 
 def _behavior(code: CodeType) -> str:

@@ -70,7 +70,7 @@ def unless_generated(value: Any) -> dict[str, Any]:
 def generated_fields(values: object) -> list[tuple[Any, str]]:
     """Return the models in some arguments with the names of their generated fields, in an order
     that every process computes alike."""
-    found = []
+    found: list[tuple[Any, str]] = []
 
     def fields(value: Any) -> dict[str, Any]:
         given = given_fields(value)

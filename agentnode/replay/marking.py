@@ -33,6 +33,7 @@ from agentnode.replay.program import Program
 from agentnode.replay.slots import Slot
 
 MAX_FUNCTION_CHARS: Final = 100
+_VALUES: Final = "ctx."  # begins the names of ctx.now, ctx.uuid and ctx.random
 
 
 class Marker:
@@ -104,6 +105,9 @@ class Marker:
             values = captured_mark(captured_values(function, self.shared))
             if function.__name__ == "<lambda>":
                 place = next(filter(None, (one.place_of(function) for one in origin.callers)), "")
+        is_bare = call.kind is Kind.WAIT or call.identity.startswith(_VALUES)
+        if is_bare and not call.named and origin.callers:  # nothing else tells these apart
+            place = origin.callers[0].target_of(origin.site)
         name = name_of(call.function)[:MAX_FUNCTION_CHARS] if call.named else ""
         return str(
             Marks(

@@ -33,7 +33,7 @@ class Marks(NamedTuple):
     code: str = ""  # see `Program.mark`
     flags: str = ""
     values: str = ""  # stands for a closure's captured values, or see `Call.target`
-    place: str = ""  # of a lambda: see `Code.place_of`
+    place: str = ""  # see `Code.place_of` for a lambda, and otherwise `Code.target_of`
     arguments: str = ""  # of a paid step: see `argument_marks`
     function: str = ""  # the function's name, for a call with a key
 

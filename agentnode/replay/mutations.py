@@ -1,26 +1,46 @@
-"""The changes that a step makes to the lists and dicts that it is given.
+"""The changes that a step makes to the lists, dicts and sets that it is given.
 
 A replayed step does not run, so its changes are recorded next to its outcome and applied again.
-The containers get names in a fixed order when the call starts. A change keeps the beginning of a
-list and replaces the rest, or sets and removes keys. So it also leads to the recorded content if
-other branches have changed the container meanwhile. The fields of a model count as a dict."""
+A container is named by its path from an argument, and the fields of a model count as a dict.
+
+The container may differ in the replay: after an edit, because another branch has changed it, or
+because it outlives the run. So a change never overwrites what it has not seen. It appends the items
+that are missing, and sets a key only if that still has the value that the step replaced."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Mapping
-from itertools import count, takewhile
+from collections import deque
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from itertools import islice, takewhile
 from operator import is_
 from typing import Any, Final
 
 from agentnode.errors import PermanentError
 from agentnode.replay import snapshots
+from agentnode.replay.arguments import plain_text
+from agentnode.replay.hints import digest
 from agentnode.replay.identities import has_fields
 from agentnode.replay.outcomes import decode_outcome, encode_outcome
 
 IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
-_MAX_CONTAINERS: Final = 100_000
+_MAX_CONTAINERS: Final = 256  # for each value
+_MAX_CHILDREN: Final = 64  # the last ones of a container, which are the likeliest to change
+_OTHER_DATA: Final = "it is now given other data"
 _ABSENT: Final = object()
+SEPARATOR: Final = "\0"  # between the parts of a path
+
+
+class ConflictError(Exception):
+    """A recorded change cannot be made. The message says why."""
+
+
+class UnstorableError(ConflictError):
+    """The step added an object that could not be recorded."""
+
+
+class OverwrittenError(ConflictError):
+    """Something else has changed a key, so it was left alone."""
 
 
 class Containers:
@@ -31,54 +51,74 @@ class Containers:
         self._found: dict[str, tuple[Any, Any]] = {}
         seen = set[int]()
         for name, root in values.items():
-            todo, numbers = [root], count()
-            while todo and len(seen) < _MAX_CONTAINERS:
-                value = todo.pop()
+            todo, left = deque([(name, root)]), _MAX_CONTAINERS
+            while todo and left:
+                path, value = todo.popleft()
                 if type(value) in IMMUTABLE or (at := id(value)) in seen or at in shared:
                     continue
                 seen.add(at)
                 if not isinstance(value, list | dict | set | tuple):
                     value = getattr(value, "__dict__", ()) if has_fields(value) else ()
-                if isinstance(value, dict):
-                    self._found[f"{name} {next(numbers)}"] = value, dict(value)
-                    todo += map(value.__getitem__, sorted(value, key=str))
-                    continue
                 if not isinstance(value, tuple):
-                    self._found[f"{name} {next(numbers)}"] = value, value.copy()
-                todo += () if isinstance(value, set) else value
+                    self._found[path] = (
+                        value,
+                        dict(value) if isinstance(value, dict) else value.copy(),
+                    )
+                    left -= 1
+                todo += [(f"{path}{SEPARATOR}{key}", one) for key, one in _children(value)]
 
-    def changes(self) -> bytes:
-        """Return the record of what has changed since the start, or b"" if nothing has."""
-        changed = [name for name, (now, old) in self._found.items() if _differ(now, old)]
-        known = {id(now): name for name, (now, _) in self._found.items()} if changed else {}
-        listed = []
-        for name in changed:
-            now, old = self._found[name]
+    @property
+    def roots(self) -> list[str]:
+        """The names of the values that are containers themselves."""
+        return [path for path in self._found if SEPARATOR not in path]
+
+    @property
+    def changed(self) -> list[str]:
+        """The paths of the containers that have changed since the start."""
+        return [path for path, (now, old) in self._found.items() if _differ(now, old)]
+
+    def record(self, changed: Sequence[str]) -> bytes:
+        """Return the record of these changes."""
+        known, listed = {id(now): path for path, (now, _) in self._found.items()}, []
+        for path in changed:
+            now, old = self._found[path]
             try:
                 change: Any = _change(now, old, known)
             except (TypeError, ValueError, RuntimeError, PermanentError) as error:
                 change = f"it added a value that is not plain data ({error})"
-            listed.append([name, _kind_of(now), len(old), len(now), change])
-        return json.dumps(listed).encode() if listed else b""
+            listed.append([path, _kind_of(now), len(old), len(now), change])
+        return json.dumps(listed).encode()
 
-    def apply(self, record: bytes) -> dict[str, str]:
-        """Make the recorded changes. Return why any could not be made, by the name of its value."""
-        problems = {}
-        for name, *change in json.loads(record):
+    def apply(self, record: bytes, rename: Callable[[str], str]) -> dict[str, ConflictError]:
+        """Make the recorded changes, and return the conflicts by the names of their values.
+        `rename` gives the present name of a value."""
+        conflicts = {}
+        for path, *change in json.loads(record):
+            name, separator, rest = path.partition(SEPARATOR)
             try:
-                self._apply_one(name, *change)
+                self._apply_one(rename(name) + separator + rest, *change)
+            except ConflictError as error:
+                conflicts[name] = error
             except (PermanentError, LookupError) as error:
-                problems[name.rpartition(" ")[0]] = str(error)
-        return problems
+                conflicts[name] = ConflictError(f"a value that it added cannot be read ({error})")
+        return conflicts
 
-    def _apply_one(self, name: str, kind: str, before: int, after: int, change: Any) -> None:
-        now, old = self._found.get(name, (None, ()))
-        if _kind_of(now) != kind or (kind == "list" and len(old) != before):
-            raise LookupError("it is now given other data")
-        if not isinstance(change, str):
-            _apply(now, old, change[0], [self._restored(one, old) for one in change[1]])
-        elif len(now) != after or not _differ(now, old):  # otherwise another branch has made it
-            raise LookupError(change)
+    def _apply_one(self, path: str, kind: str, before: int, after: int, change: Any) -> None:
+        now, old = self._found.get(path, (None, ()))
+        if _kind_of(now) != kind:
+            raise ConflictError(_OTHER_DATA)
+        if isinstance(change, str):
+            if len(now) != after or (before == after and not _differ(now, old)):
+                raise UnstorableError(change)
+            return  # something else has made the change
+        items = [self._restored(one, old) for one in change[1]]
+        if kind == "list":
+            _change_list(now, old, before, change[0], items)
+        elif kind == "set":
+            now.difference_update(items[: change[0]])
+            now.update(items[change[0] :])
+        else:
+            _change_dict(now, change[0], items)
 
     def _restored(self, data: Any, old: Any) -> Any:
         tag, content = data
@@ -112,19 +152,44 @@ def _differ(now: Any, old: Any) -> bool:
     return not (is_same and (isinstance(now, list) or all(map(is_, now.values(), old.values()))))
 
 
-def _apply(now: Any, old: Any, number: int, items: list[Any]) -> None:
-    if isinstance(now, list):
-        if not _is_equal(now, content := old[:number] + items):
-            now[:] = content
-    elif isinstance(now, set):
-        now.clear()
-        now.update(items)
-    else:
-        for key in items[:number]:
-            now.pop(key, None)
-        for key, value in zip(items[number::2], items[number + 1 :: 2], strict=True):
-            if not _is_equal(now.get(key, _ABSENT), value):
-                now[key] = value
+def _children(value: Any) -> Iterable[tuple[object, object]]:
+    if isinstance(value, dict):
+        return islice(reversed(value.items()), _MAX_CHILDREN)
+    first = max(0, len(value) - _MAX_CHILDREN)
+    return () if isinstance(value, set) else enumerate(value[first:], first)
+
+
+def _change_list(now: list[Any], old: list[Any], before: int, kept: int, items: list[Any]) -> None:
+    if kept < before:
+        if len(old) == before and not _differ(now, old):
+            now[kept:] = items
+        elif not _is_equal(now[kept:], items):
+            raise ConflictError(_OTHER_DATA)
+    elif not _is_equal(now[before : before + len(items)], items):
+        added = now[len(old) :]  # by other branches, whose items the record may include
+        if not _is_equal(added[: len(items)], items[: len(added)]):
+            raise ConflictError("another branch has changed it at the same time")
+        now.extend(items[len(added) :])
+
+
+def _change_dict(now: dict[Any, Any], replaced: list[str], items: list[Any]) -> None:
+    is_overwritten = False
+    for mark, (key, *value) in zip(replaced, items, strict=True):
+        present = now.get(key, _ABSENT)
+        if _is_equal(present, value[0] if value else _ABSENT):
+            continue
+        if _mark(present) != mark:
+            is_overwritten = True
+        elif value:
+            now[key] = value[0]
+        else:
+            del now[key]
+    if is_overwritten:
+        raise OverwrittenError("something else has changed the same key")
+
+
+def _mark(value: object) -> str:
+    return "" if value is _ABSENT else digest(plain_text(value))
 
 
 def _is_equal(one: object, other: object) -> bool:
@@ -135,19 +200,20 @@ def _is_equal(one: object, other: object) -> bool:
         return False
 
 
-def _change(now: Any, old: Any, known: dict[int, str]) -> tuple[int, list[Any]]:
-    """Return a number and items. A list keeps that many of its items, and
-    a dict loses that many keys, after which come pairs of a key and a value."""
+def _change(now: Any, old: Any, known: dict[int, str]) -> tuple[Any, list[Any]]:
+    """Return a header and items. A list keeps that many of its items, and a set loses that many.
+    For a dict, the header has the marks of the old values, and an item is a key and its value."""
     if isinstance(now, set):
-        return 0, [_stored(one, known, {}) for one in now]
+        return len(old - now), [_stored(one, known, {}) for one in (*old - now, *now - old)]
     if isinstance(now, list):
         kept = len(list(takewhile(bool, map(is_, now, old))))
-        places = {id(one): at for at, one in enumerate(old) if at >= kept}
+        places = {id(one): at for at, one in enumerate(old[kept:], kept)}
         return kept, [_stored(one, known, places) for one in now[kept:]]
-    removed = [key for key in old if key not in now]
-    pairs = [(key, one) for key, one in now.items() if old.get(key, _ABSENT) is not one]
-    items = [*removed, *[part for pair in pairs for part in pair]]
-    return len(removed), [_stored(one, known, {}) for one in items]
+    items: list[list[Any]] = [[key] for key in old if key not in now]
+    items += [[key, one] for key, one in now.items() if old.get(key, _ABSENT) is not one]
+    return [_mark(old.get(one[0], _ABSENT)) for one in items], [
+        _stored(one, known, {}) for one in items
+    ]
 
 
 def _stored(value: Any, known: dict[int, str], places: dict[int, int]) -> list[Any]:

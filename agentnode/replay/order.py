@@ -63,6 +63,7 @@ class Order:
         self._iterations = 0
         self._running = False
         self._loop: asyncio.AbstractEventLoop
+        self.on_quiet: Callable[[], None] | None = None  # called whenever the handler has reacted
         self.is_open = False  # otherwise every turn comes immediately
         branches.on_activity = self.activity
 
@@ -112,7 +113,7 @@ class Order:
 
     def close(self) -> None:
         """Stop ordering, because the handler has ended or is being unwound."""
-        self.is_open = False
+        self.is_open, self.on_quiet = False, None
         for _, _, turn in sorted(self._turns):
             turn.finish(None if turn.blocked is None else asyncio.CancelledError())
         self._turns.clear()
@@ -125,6 +126,8 @@ class Order:
             self._loop.call_soon(self._iterate)
             return
         self._running = False
+        if self.on_quiet is not None:
+            self.on_quiet()
         if self._advance():
             self.resume()
 

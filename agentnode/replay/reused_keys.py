@@ -5,24 +5,39 @@ calls can be compared, so a key that has succeeded never answers for another cal
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Container
 from types import FunctionType, MethodType
-from typing import Final
+from typing import Any, Final
 
 from agentnode.errors import ReplayError
-from agentnode.replay.arguments import captured_values, given_values, inner_function, plain_text
+from agentnode.replay.arguments import (
+    captured_values,
+    given_values,
+    inner_function,
+    plain_text,
+    public_attributes,
+    sampled_text,
+)
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.hints import code_of, digest
+from agentnode.replay.history import History
+from agentnode.replay.identities import all_fields, has_fields
+from agentnode.replay.mutations import IMMUTABLE
 from agentnode.replay.slots import shortened
 
+_DERIVED: Final = re.compile(r" \([\w+/]{12}\)$")
 _ANONYMOUS: Final = "?"  # begins the digest of a lambda without values, which may be any call
 
 
 class ReusedKeys:
     """The calls for which each key has answered. `shared`: see `captured_values`."""
 
-    def __init__(self, shared: Container[int], warn: Callable[[str, str], None]) -> None:
-        self._shared, self._warn = shared, warn
+    def __init__(
+        self, history: History, shared: Container[int], warn: Callable[[str, str], None]
+    ) -> None:
+        self._history, self._shared, self._warn = history, shared, warn
+        self._first_seen: dict[int, tuple[object, str]] = {}
         # A call may change its own arguments, so both the earlier and the later ones count.
         self._answered: dict[tuple[Kind, str], tuple[str, str]] = {}
         self._started: dict[tuple[Kind, str], str] = {}
@@ -31,7 +46,9 @@ class ReusedKeys:
         """Return a call, with a key of its own if another step has used its key. Raises ReplayError
         for any other kind of call, because either guess could act twice or not at all."""
         own, at = self._digest(call), (call.kind, call.identity)
-        is_other = own not in self._answered.get(at, (own,))
+        derived = f"{shortened(call.identity)} ({own})"
+        is_other = (Kind.STEP, derived) in self._history.outcomes and call.kind is Kind.STEP
+        is_other = is_other or own not in self._answered.get(at, (own,))
         if is_other and own.startswith(_ANONYMOUS):
             self._warn("key", f"{call} does not run, because another call has already used its key")
         elif is_other:
@@ -43,7 +60,7 @@ class ReusedKeys:
                 )
             if _takes_key(call):
                 raise ReplayError(_key_parameter(call))
-            call = call._replace(identity=f"{shortened(call.identity)} ({own})")
+            call = call._replace(identity=derived)
         elif call.kind is Kind.STEP and _takes_key(call):
             self._warn("key", _key_parameter(call))
         self._started[call.kind, call.identity] = own
@@ -59,6 +76,7 @@ class ReusedKeys:
         function = inner_function(call.function)
         plain = function.__func__ if type(function) is MethodType else function
         name, values, body = name_of(function), given_values(call), ""
+        captured: dict[str, Any] = {}
         if type(plain) is FunctionType:
             code, is_method = plain.__code__, plain is not function
             body = code_of(code, plain.__globals__).shape
@@ -66,11 +84,42 @@ class ReusedKeys:
             for number, parameter in enumerate(code.co_varnames[is_method : code.co_argcount], 1):
                 if f"#{number}" in values:
                     values[parameter] = values.pop(f"#{number}")
-            values = {**captured_values(function, self._shared), **values}
+            captured = captured_values(
+                function, () if id(function) not in self._shared else self._shared
+            )
+            values = {**captured, **values}
             values["#self"] = function.__self__ if is_method else None
-        texts = [call.target, *[plain_text(values[one]) for one in sorted(values)]]
+        texts = [
+            call.target,
+            *[self._text(call, values[one], one in captured) for one in sorted(values)],
+        ]
         found = digest(f"{body if name == '<lambda>' else name}{texts}", 12)
         return _ANONYMOUS + found if name == "<lambda>" and {*texts} <= {"", "null"} else found
+
+    def _text(self, call: Call, value: Any, is_captured: bool) -> str:
+        """An object that is not the call's own data, such as a global list or a client, counts as
+        it was when this run first saw it. An effect is also told apart by its attributes."""
+        if type(value) in IMMUTABLE:
+            return sampled_text(value)
+        is_effect = call.kind is Kind.EFFECT
+        if is_effect and has_fields(value):
+            return plain_text(all_fields(value))  # even by the IDs that they have generated
+        if id(value) in self._first_seen:
+            return self._first_seen[id(value)][1]
+        text = sampled_text(value) if is_captured else plain_text(value)
+        is_opaque = (
+            is_effect and text == "null" and not type(value).__module__.startswith("agentnode.")
+        )
+        if is_opaque and (attributes := public_attributes(value)):
+            text = plain_text(attributes)
+        if is_opaque or id(value) in self._shared:
+            self._first_seen[id(value)] = value, text
+        return text
+
+
+def is_derived(key: str) -> bool:
+    """Return whether `ReusedKeys.distinct` has made a key, so that it stands for arguments."""
+    return bool(_DERIVED.search(key))
 
 
 def _takes_key(call: Call) -> bool:

@@ -47,7 +47,7 @@ from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.marking import Marker
-from agentnode.replay.marks import checkpoint_mark, marks_in
+from agentnode.replay.marks import marks_in
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_in_chat, is_output
@@ -65,10 +65,6 @@ _NO_HINTS: Final = Hints()
 Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
 """Makes one request for a command, and returns the entry that it has written. None means that it
 has done nothing, and is to be sent again."""
-
-
-class _Unwinding(asyncio.CancelledError, TaskSuspended):
-    """The suspension of a coroutine. As a cancellation, it cannot become a result of `gather`."""
 
 
 class _Raised(NamedTuple):
@@ -116,7 +112,7 @@ class Run:
         self.marker = Marker(source, held.claim.checkpoint, describer, self.branches)
         self.source = self.marker.source
         self.guard: Guard | None = None
-        self.has_acted = False  # it has made or replayed a commitment other than a wait
+        self.has_acted = False  # it has made a commitment that a retry may leave out
         self.has_resumed = False  # the handler has read a checkpoint of an earlier run
         self.has_uncommitted_steps = False
         self.running_effects: set[asyncio.Future[None]] = set()
@@ -141,7 +137,7 @@ class Run:
 
     @cached_property
     def reused_keys(self) -> ReusedKeys:
-        return ReusedKeys(self.marker.shared, self.warn_once)
+        return ReusedKeys(self.history, self.marker.shared, self.warn_once)
 
     @cached_property
     def _matcher(self) -> Matcher:
@@ -302,11 +298,14 @@ class Run:
         return data
 
     def save_checkpoint(self, data: bytes) -> None:
-        """Note a new checkpoint. Raises the run's suspension if it builds on a wrong outcome."""
+        """Save a checkpoint. Raises the run's suspension if it builds on a wrong outcome."""
         with self._lock:
-            if self.guard is not None and not self.guard.check_checkpoint(checkpoint_mark(data)):
-                raise self.suspension()
+            is_due = self.guard is None or self.guard.check_checkpoint(data)
+        if self.guard is not None and self.guard.change is not None:
+            raise self.suspension()
         self.marker.saved(data)
+        if is_due:
+            self.held.report(checkpoint=data)
 
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
         """Return a call of an async handler, and note it if a thread has made it."""
@@ -388,7 +387,7 @@ class Run:
             marker.is_deploy_marked = marks_in(slot.address.hints.marks)[3:5] == marker.deploy
         if commits or (call.internal and is_child(call)):
             self.has_uncommitted_steps = False
-            self.has_acted |= call.kind is not Kind.WAIT
+            self.has_acted |= not call.named or bool(slot.hints and slot.hints.cleanup)
         elif call.kind is Kind.STEP and (slot.hints is not None or not call.named):
             self.has_uncommitted_steps = bool(self.source)
 
@@ -597,4 +596,4 @@ class Run:
 
     def suspension(self) -> TaskSuspended:
         """Return the exception that unwinds the handler."""
-        return (TaskSuspended if self.in_threads else _Unwinding)(self._suspended_for)
+        return (TaskSuspended if self.in_threads else failures.Unwinding)(self._suspended_for)

@@ -90,6 +90,8 @@ class model:
     async def stream(ctx, messages):
         return (await model.ask(ctx, messages))["content"]
 class shop:
+    def price_of(order):
+        return 1_000
     async def status_of(client, order):
         return "lost"
     async def transfer(client, order, idempotency_key, reference):

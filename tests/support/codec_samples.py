@@ -1170,6 +1170,13 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         WriteJournal([JournalItem("t1", 0, "", 1, input=b"i", duration_ms=3)]),
     ),
     (
+        K.WRITE_JOURNAL,
+        journal_pb2.WriteJournalRequest(
+            header=HEADER, items=[journal_pb2.JournalItem(task_id="t1", state=1, marks="m")]
+        ),
+        WriteJournal([JournalItem("t1", 0, "", 1, marks="m")]),
+    ),
+    (
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(header=HEADER, tasks=[task_pb2.TaskSpec(queue="r", payload_form=2)]),
         SubmitTasks([TaskSpec("r", b"", payload_form=2)]),

@@ -28,7 +28,7 @@ class EditedApp:
     def __init__(self, cluster, folder):
         self.cluster, self.tasks = cluster, cluster.client.tasks
         self.ledger, self.outside = [], {}
-        self.task = self.agent = self._workers = None
+        self.task = self.agent = self.workers = None
         self._file, self._text = folder / "app.py", ""
         self._numbers = itertools.count(1)
 
@@ -54,10 +54,10 @@ class EditedApp:
         self._file.write_text(text)
         world = {"model": self._model, "act": self._act, "outside": self.outside.get}
         module = runpy.run_path(str(self._file), world)
-        if self._workers is not None:
-            await self._workers.stop()
+        if self.workers is not None:
+            await self.workers.stop()
         self.agent = module["agent"]
-        self._workers = self.cluster.work(self.agent)
+        self.workers = self.cluster.work(self.agent)
         self.task = self.task or await module["work"].submit()
         await self.cluster.advance(20)
 

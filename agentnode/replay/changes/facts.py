@@ -22,6 +22,7 @@ from agentnode.replay.marks import (
     marks_in,
     scope_mark,
 )
+from agentnode.replay.reused_keys import is_derived
 from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import split_key
 
@@ -73,7 +74,7 @@ class Fact(Record):
 
     def __str__(self) -> str:
         address, is_pending = self.slot.address, self.entry.number != self.position
-        name = address.identity if self.has_key or address.kind is Kind.WAIT else self.function
+        name = address.identity if address.named or address.kind is Kind.WAIT else self.function
         if address.kind is Kind.WAIT and (is_pending or not self.has_outcome):
             return f"the pending wait {name!r}"
         return f"{address.kind} {name!r} of entry {self.position}"
@@ -204,7 +205,7 @@ class FactReader:
         return Fact(
             position=position,
             role=role,
-            has_key=address.named,
+            has_key=address.named and not is_derived(slot.key),
             is_paid=PAID in marks.flags,
             is_edited=self.is_edited(call),
             is_retried=is_retried,

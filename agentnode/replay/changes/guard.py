@@ -35,6 +35,7 @@ from agentnode.replay.changes.verifier import Role, Verdict, Verifier
 from agentnode.replay.history import PATH_KEY, History
 from agentnode.replay.journal import Journal
 from agentnode.replay.marking import Marker
+from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.order import Order
 from agentnode.replay.slots import Slot
 from coord.client.journal_types import PARKED_KEY
@@ -87,6 +88,8 @@ class Guard:
         # These steps have failed, but may have reached the provider with their idempotency keys.
         read = (past.facts[one] for one in past.key_reads if one in past.facts)
         self._unsettled = [one for one in read if one.is_edited and not one.has_outcome]
+        self._admitted: set[tuple[str, str]] = set()  # new steps, so a loop is judged only once
+        self._unsaved: bytes | None = None  # see `check_checkpoint`
         self._notes = itertools.count(1)
 
     async def start(self) -> None:
@@ -105,6 +108,9 @@ class Guard:
             fact.is_reached = True
             if others := self.readings.took(visit, fact):
                 self._note_skipped(visit, others)
+        if self._unsaved is not None and not self._is_behind():
+            self._run.held.report(checkpoint=self._unsaved)
+            self._unsaved = None
         if call.kind is not Kind.WAIT and origin.scope is None:
             self._others.active.add(visit)
         if visit.recorded_at < math.inf:
@@ -234,7 +240,7 @@ class Guard:
         if found:
             await self._check_basis(visit, found[0].position)  # that would be the cause
             await self._apply_verdict(visit, found, outlook)
-        elif (taken := readings.taken_by_equal(visit)) and not self._is_accepted(visit):
+        elif taken := readings.taken_by_equal(visit):
             await self._park(visit, parking.ambiguous(visit, taken))
         is_early = any(comparison.missed(visit, until))
         if is_early and not (visit.commits or visit.call.internal or visit.rivals):
@@ -263,6 +269,8 @@ class Guard:
         is_exempt = visit.is_allowed or self._is_accepted(visit) or visit.recorded_at < math.inf
         if visit.call.internal or is_exempt or (visit.call.named and not visit.function):
             return
+        if (visit.place, visit.origin.branch) in self._admitted:
+            return
 
         def gone() -> list[Fact]:
             decisions = [one for one in self._verifier.unreached() if one.role is Role.DECISION]
@@ -278,6 +286,7 @@ class Guard:
         if found := await self._others.certain(visit, gone, awaits_calls=lambda _: False):
             await self._check_basis(visit, found[0].position)
             await self._park(visit, self.readings.describe(visit, found, outlook))
+        self._admitted.add((visit.place, visit.origin.branch))
 
     async def _compare_with_skipped(self, visit: Visit) -> None:
         """A new call after a checkpoint is usually the next piece of work. It is a change only if
@@ -453,13 +462,20 @@ class Guard:
             self.rounds.replay_earlier(visit, fact)
         return True
 
-    def check_checkpoint(self, mark: str) -> bool:
-        """Return whether the handler may save the checkpoint with this mark."""
+    def check_checkpoint(self, data: bytes) -> bool:
+        """Return whether to store a checkpoint now. It would excuse the commitments before it, so
+        it waits until the run has reached them. This may also find a `change`."""
+        mark = checkpoint_mark(data)
         self.change = self.change or self.rounds.save(mark)
         if mark == self.past.checkpoint and self.past.has_skipped:
             self.past.repeat_round()
             self._verifier.refresh()
-        return self.change is None
+        self._unsaved = data if self._is_behind() else None
+        return self._unsaved is None
+
+    def _is_behind(self) -> bool:
+        unreached = self._verifier.unreached()
+        return any(one.is_edited or one.role is Role.DECISION for one in unreached)
 
     async def _commit(self, visit: Visit) -> None:
         """Check the basis of a new commitment, and note the path that it commits to."""

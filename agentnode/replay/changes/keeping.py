@@ -14,7 +14,11 @@ class Keeps:
 
     def __init__(self, past: Past, comparison: Comparison, source: str) -> None:
         self._past, self._comparison = past, comparison
-        notes = [one for one in past.keeps if one.get("source") == source]
+        notes = [
+            one
+            for one in past.keeps
+            if one.get("source") == source or one.get("code") == (past.code or 0)
+        ]
         self._renamed = {new: old for one in notes for new, old in one["renamed"].items()}
         self._allowed = {place for one in notes for place in one.get("allowed", ())}
         self.accepted = {call for one in notes for call in one["added"]}

@@ -25,7 +25,10 @@ _FOLLOW_UP: Final = re.compile(
     r"(step|wait) (child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+$|\$(reply|mailbox):)"
 )
 _UNKNOWN: Final = "whose outcome is unknown. Check whether it has happened before you use --rerun"
-_NO_KEEP: Final = "--keep never skips a decision: roll back, or use --rerun to discard it"
+_NO_KEEP: Final = (
+    "--keep never skips a decision, and --rerun would discard it, even a rejection. Roll back, or"
+    " guard the change with ctx.patched"
+)
 _READ_IN_A_STEP: Final = (
     "The code is unchanged, so use ctx.now(), ctx.uuid() or a step for whatever varies"
 )
@@ -40,7 +43,7 @@ class Change(NamedTuple):
     first: Fact | None  # None for a change that an adapter has found inside its framework
     calls: Sequence[tuple[Visit, Fact | None]]
     allows: Visit | None = None  # --keep lets the calls from its line run
-    skips: Sequence[Fact] = ()  # and lets the run leave out these actions
+    skips: Sequence[Fact] = ()  # --keep lets the run end without these actions
 
 
 def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: str) -> Change:
@@ -88,20 +91,28 @@ def replaced_steps(added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
     return Change(reason, skipped[0], [(visit, pairs.get(visit)) for visit in added])
 
 
-def unreached(visit: Visit | None, facts: Sequence[Fact], replaced: Fact | None = None) -> Change:
+def unreached(
+    visit: Visit | None,
+    facts: Sequence[Fact],
+    replaced: Fact | None = None,
+    gone: Sequence[Fact] = (),
+) -> Change:
     """Describe a new call, or the result, that comes while these records are unreached. The call
-    probably stands for the record `replaced`."""
-    first, actions = facts[0], [one for one in facts if one.role is not Role.DECISION]
+    probably stands for `replaced`, and the code no longer reaches those that are `gone`."""
+    first = facts[0]
     if visit is None:
-        reason = f"the handler ends, but {first} was skipped"
-        return Change(
-            f"{reason}. {_NO_KEEP}" if actions != facts else reason, first, [], None, actions
-        )
-    reason = f"{visit} is new, and {replaced or first} was skipped"
-    if replaced is None:
-        return Change(f"{reason}. --keep lets the new call run", first, [], visit, actions)
-    if replaced.role is Role.DECISION:
-        return Change(f"{reason}. {_NO_KEEP}", first, [])
+        replaced = next((one for one in facts if one.role is Role.DECISION), None)
+    elif replaced is None:
+        how = f"{gone[0]} was skipped" if gone else f"comes before {first}"
+        return Change(f"{visit} is new, and {how}. --keep lets the new call run", first, [], visit)
+    start = "the handler ends, but" if visit is None else f"{visit} is new, and"
+    reason = f"{start} {replaced or first} was skipped"
+    if visit is None and replaced is None:
+        return Change(reason, first, [], None, facts)
+    assert replaced is not None
+    if visit is None or replaced.role is Role.DECISION:
+        rejected = ", although it was not approved" if replaced.is_granted is False else ""
+        return Change(f"{reason}{rejected}. {_NO_KEEP}", first, [])
     if not replaced.has_outcome:
         return Change(f"{reason}, {_UNKNOWN}", first, [])
     return Change(reason, first, [(visit, replaced)])
@@ -110,7 +121,7 @@ def unreached(visit: Visit | None, facts: Sequence[Fact], replaced: Fact | None 
 def ambiguous(visit: Visit, fact: Fact) -> Change:
     """Describe a new call that equals an earlier one, which has taken a record by its order."""
     reason = f"{visit} is new, but an equal call has taken {fact}, which may belong to either"
-    return Change(f"{reason}. Give the added call a key=", fact, [(visit, None)])
+    return Change(f"{reason}. Guard the added call with ctx.patched, or roll back", fact, [])
 
 
 def stale_round(visit: Visit, fact: Fact) -> Change:
@@ -136,6 +147,7 @@ def note_of(change: Change, past: Past, history: History, source: str) -> dict[s
         **(_rerun(first, past, history) if first else _NO_RERUN),
         # The rest is for the replay after --keep.
         "source": source,
+        "code": past.code,
         "renamed": {visit.function or visit.slot.scope: fact.function for visit, fact in pairs},
         "allowed": [] if change.allows is None else [change.allows.place],
         "skips": [fact.position for fact in change.skips],

@@ -53,7 +53,7 @@ class Past:
         claim: ClaimedTask,
         running: tuple[str, str] = ("", ""),
     ) -> None:
-        self.entries = entries
+        self.entries, self.code = entries, running[1]
         self.calls = [(entry, *call_of(entry, history)) for entry in entries]
         self._history = history
         # Tokens and IDs are revisions, so a lower token marks an entry that a fork has copied.

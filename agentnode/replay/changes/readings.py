@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import takewhile
 
 from agentnode.replay.arguments import TARGET_CHARS
 from agentnode.replay.calls import Kind
@@ -22,6 +23,7 @@ from agentnode.replay.hints import Hints, is_same_lambda
 from agentnode.replay.history import History
 from agentnode.replay.marks import marks_in
 from agentnode.replay.program import Program
+from agentnode.replay.reused_keys import is_derived
 from agentnode.replay.slots import Slot
 
 
@@ -51,16 +53,24 @@ class Readings:
         if recorded == own or not (slot.failure or self._history.outcome(slot)):
             return True
         old, new = marks_in(recorded.marks), marks_in(own.marks)
+        is_swapped = old.place != new.place and (slot.address.identity, new.place) in self._targets
         is_only_edit = recorded.function not in self._bodies
         return verifier.may_answer(
             Match(
                 may_differ=past.is_edited(slot.scope) or self._has_diverged,
-                has_same_values=old.values == new.values or not past.is_marked(slot.scope),
+                has_same_values=not is_swapped
+                and (old.values == new.values or not past.is_marked(slot.scope)),
                 has_same_body=recorded.function == own.function or not past.is_marked(slot.scope),
                 is_only_edit=is_only_edit
                 and (not old.place or is_same_lambda(old.place, new.place)),
             )
         )
+
+    @cached_property
+    def _targets(self) -> set[tuple[str, str]]:
+        """The identities of the recorded calls, each with the variable that got its result."""
+        found = ((one.slot.address.identity, one.marks.place) for one in self._past.facts.values())
+        return {one for one in found if one[1].startswith("=")}
 
     def ran(self, visit: Visit, outcome: bytes) -> None:
         """Note the outcome of a new step."""
@@ -128,11 +138,10 @@ class Readings:
         own, recorded = visit.call.target, fact.marks.values
         is_command = fact.role in (Role.SEND, Role.WRITE) and bool(recorded)
         is_same_target = not is_command or own[:TARGET_CHARS] == recorded[:TARGET_CHARS]
-        if visit.commits and (
-            outlook.has_key_ahead(fact) or (visit.is_allowed and fact.is_optional)
-        ):
+        if visit.commits and (outlook.has_key_ahead(fact) or visit.is_allowed):
             return Verdict.UNRELATED  # invariant 1 judges an inserted commitment
-        if visit.call.named and not (fact.is_edited or fact.is_paid):
+        has_key = visit.call.named and not is_derived(visit.call.identity)
+        if has_key and not (fact.is_edited or fact.is_paid):
             return Verdict.UNRELATED
         if not (is_same_target or fact.has_key) and not outlook.is_in_loop and fact.is_edited:
             return Verdict.UNRELATED
@@ -160,9 +169,15 @@ class Readings:
         gone = [one for one in blocking if outlook.is_gone(one)]
         own = visit.slot.hints or visit.slot.address.hints
         is_effect = visit.role in (Role.STEP, Role.EFFECT)
+
+        # A call cannot stand for a record beyond a commitment that the run has yet to reach.
+        def is_passed(fact: Fact) -> bool:
+            return fact.role is Role.STEP or fact in gone or fact.function == visit.function
+
+        nearest = blocking[: len(list(takewhile(is_passed, blocking))) + 1]
         alike = [
             one
-            for one in blocking
+            for one in nearest
             if (one.role is visit.role or (is_effect and one.role in (Role.STEP, Role.EFFECT)))
             and self._comparison.is_own(one, visit)
             and not outlook.has_key_ahead(one)
@@ -178,7 +193,7 @@ class Readings:
                 likely = self._comparison.counterparts(visit, found) or found
                 return parking.unreached(visit, blocking, likely[0])
         decision = next((one for one in gone if one.role is Role.DECISION), None)
-        return parking.unreached(visit, blocking, decision)
+        return parking.unreached(visit, blocking, decision, gone)
 
 
 def _equal_calls(slot: Slot) -> tuple[str, ...]:

@@ -92,7 +92,7 @@ class Match(NamedTuple):
     """What the matcher knows about an outcome that it wants to give to a call of the same name."""
 
     may_differ: bool  # the code was edited, or an earlier step now has another outcome
-    has_same_values: bool  # the function has captured the same plain values
+    has_same_values: bool  # it captures the same plain values, and has not swapped places
     has_same_body: bool
     is_only_edit: bool  # the recorded function is gone, and only this one can have replaced it
 
@@ -110,7 +110,7 @@ class Likeness(NamedTuple):
     is_same_place: bool
     is_same_target: bool  # it has the same destination or board key
     is_last_write: bool  # no later record has that target
-    may_be_next_round: bool  # it is in a loop, and more than a time or a token differs
+    may_be_next_round: bool  # it is in a loop, and more than a time differs
 
 
 class Verdict(Enum):

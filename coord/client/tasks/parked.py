@@ -92,7 +92,7 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
         ] or ["run the new calls"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
     lines += [
-        f"if a later call has changed too, it gets the outcome of {_named(one)}"
+        f"if a later call of that function has changed too, it gets the outcome of {_named(one)}"
         for one in change.later
     ]
     return lines or ["continue with the recorded outcomes"]
@@ -143,7 +143,10 @@ def errors_json(errors: dict[str, CoordError]) -> list[dict[str, str]]:
 
 def _discarding(entry: JournalEntry) -> str:
     if entry.signal.startswith(APPROVAL_SIGNAL):
-        return f"discard {_named(entry)}: the approval needs a new decision"
+        return (
+            f"discard {_named(entry)}: the approval needs a new decision if the code still asks"
+            " for it. Otherwise the run continues without one, even after a rejection"
+        )
     return f"discard {_named(entry)}"
 
 

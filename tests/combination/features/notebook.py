@@ -4,11 +4,6 @@ from agentnode import PermanentError
 from tests.combination.parts import Feature
 
 
-def write_down(notebook: list[str], line: str) -> str:
-    notebook.append(line)
-    return line
-
-
 class Notebook(Feature):
     name = "notebook"
 
@@ -16,6 +11,10 @@ class Notebook(Feature):
         self.has_written = False
 
     async def between_calls(self, ctx, program, answer):
+        def write_down(notebook: list[str], line: str) -> str:
+            notebook.append(line)
+            return line
+
         notebook, line = [], f"{await ctx.now()} {await ctx.uuid()}"
         first = await ctx.step(write_down, notebook, line, key="notebook")
         if [first] != notebook or first != line:

@@ -94,6 +94,7 @@ FILLED: dict[str, Any] = {"items": (CommittedItem(b"more"),)}
 digest_of = REGISTRY.digest_of
 # A client that has been upgraded may repeat a submit with the form of its payload.
 MAY_CHANGE = {
+    (JournalItem, "marks"),  # nodes below level 10 do not see them
     (JournalItem, "input"),  # the leader drops it if there is no space
     (AcquireLock, "wait_ms"),
     (Fetch, "wait_ms"),

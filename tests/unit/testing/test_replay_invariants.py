@@ -161,7 +161,7 @@ async def test_a_step_that_may_have_charged_keeps_its_idempotency_key(app, stop)
         async def work(ctx: Context) -> None:
             await ctx.step(charge)
     """)
-    app._workers.kill()
+    app.workers.kill()
     await app.deploy("charge", "take_money")
     if (await app.task.info()).finished:
         await app.tasks.retry(app.task.task_id)
@@ -272,9 +272,19 @@ async def test_a_lambda_that_has_not_run_does_not_get_a_removed_ones_outcome(app
 
 
 @pytest.mark.parametrize(
-    "edit", [("order = ", "await ctx.uuid(); order = "), ("trace = await ctx.uuid()", "pass")]
+    "edit",
+    [
+        ("order = ", "await ctx.uuid(); order = "),
+        ("trace = await ctx.uuid()", "pass"),
+        (
+            "trace = await ctx.uuid()",
+            "pass",
+            "await ctx.once",
+            "trace = await ctx.uuid(); await ctx.once",
+        ),
+    ],
 )
-async def test_equal_calls_are_not_paired_by_order_once_their_number_changes(app, edit):
+async def test_equal_calls_are_not_paired_by_order_once_they_are_rearranged(app, edit):
     await app.start("""
         @task
         async def work(ctx: Context) -> str:
@@ -304,3 +314,57 @@ async def test_a_closure_runs_again_after_the_step_that_it_builds_on(app):
     await app.deploy('ask, "old"', 'ask, "new"')
     await app.tasks.retry(app.task.task_id)
     assert await app.result() == "PDF of new 2"
+
+
+async def test_a_checkpoint_does_not_excuse_a_rejection_that_the_run_has_skipped(app):
+    await app.start("""
+        LIMIT = 100
+
+        @task
+        async def work(ctx: Context) -> str:
+            if not ctx.checkpoint:
+                if 150 > LIMIT:
+                    await ctx.approve("refund", "a")
+                ctx.save_checkpoint("checked")
+            await ctx.sleep(1_000)
+            return await ctx.once(pay, "a", key="pay")
+    """)
+    await app.deploy(*SKIPS[0])
+    await app.decide("refund", approve=False)
+    assert "was skipped, although it was not approved" in await app.parked()
+    assert not app.ledger
+
+
+@pytest.mark.parametrize("rename", [("child", "cashier"), ("pay", "transfer", '"k1"', '"k2"')])
+async def test_keep_serves_an_inserted_effect_together_with_a_later_rename(app, rename):
+    await app.start("""
+        @task
+        async def child(text: str) -> str:
+            return act("booked")
+
+        @task
+        async def work(ctx: Context) -> None:
+            await ctx.approve("expense", "a")
+            await ctx.call(child, "a")
+            await ctx.once(pay, "a", key="k1")
+            await ctx.wait("go")
+    """)
+    await app.decide("expense")
+    notify = "await ctx.approve", "await ctx.once(act, 'told', key='tell'); await ctx.approve"
+    await app.deploy(*notify, *rename)
+    await app.signal()
+    for _ in range(2):
+        await app.resolve(keep=True)
+    await app.result()
+    assert app.ledger == ["booked", "pay a", "told"]
+
+
+async def test_a_decision_to_keep_outlives_a_comment(app):
+    await app.start(ARTICLE)
+    edit = 'key="draft"', 'key="first"'
+    await app.deploy(*edit)
+    await app.signal()
+    await app.workers.stop()
+    await app.resolve(keep=True)
+    await app.deploy(*edit, "return text", "return text  # as approved")
+    assert await app.result() == "tides 1"

@@ -77,8 +77,9 @@ async def test_a_time_on_a_board_is_written_again_and_one_in_a_message_is_not(ap
     assert (await app.cluster.client.mailboxes.send("log", "next")).offset == 2
 
 
-async def test_a_loop_over_other_items_does_not_lose_a_message(app):
-    app.outside["todo"] = ["tea"]
+@pytest.mark.parametrize("start", ["", "order 500000000", "x" * 5_000])
+async def test_a_loop_over_other_items_does_not_lose_a_message(app, start):
+    app.outside["todo"] = [f"{start}1"]
     await app.start(
         handler(
             "for item in outside('todo'):",
@@ -86,7 +87,7 @@ async def test_a_loop_over_other_items_does_not_lose_a_message(app):
             "await ctx.wait('go')",
         )
     )
-    app.outside["todo"] = ["milk"]
+    app.outside["todo"] = [f"{start}2"]
     await app.signal()
     assert "'send' in work has other arguments" in await app.parked()
 
@@ -162,6 +163,11 @@ async def test_a_model_keeps_the_id_that_its_step_and_its_child_have_seen():
 # ---- keys
 
 
+class Order:
+    def __init__(self, name):
+        self.name = name
+
+
 class Client:
     async def ask(self, question):
         return f"answer {question}"
@@ -189,6 +195,7 @@ async def test_a_step_with_a_used_key_runs_as_a_call_of_its_own(deploys):
         lambda ctx, app, one: ctx.once(functools.partial(app.pay, one), key="k"),
         lambda ctx, app, one: ctx.once("k", lambda: app.pay(one)),
         lambda ctx, app, one: ctx.once(app.pay if one == "a" else app.log, "a", key="k"),
+        lambda ctx, app, one: ctx.once(lambda order: app.pay(order.name), Order(one), key="k"),
         lambda ctx, app, one: ctx.send("out", one, key="k"),
         lambda ctx, app, one: ctx.wait(one, key="k"),
     ],
@@ -428,3 +435,57 @@ async def test_moving_a_step_into_a_thread_keeps_its_identity_and_its_type(app):
     await app.deploy("step(render", "step(asyncio.to_thread, render")
     await app.signal()
     assert (await app.result(), app.ledger) == ("did a", ["a"])
+
+
+@pytest.mark.parametrize("pause", [0, 3])
+async def test_a_replay_does_not_overwrite_what_other_branches_have_changed(deploys, pause):
+    async def work(seconds, totals, done):
+        await asyncio.sleep(seconds)
+        return 10
+
+    async def body(ctx):
+        totals, done = {"cents": 0}, []
+
+        async def branch(number):
+            cents = await ctx.step(work, number, totals, done, key=str(number))
+            await asyncio.sleep(pause and pause - number)
+            totals["cents"] += cents
+            done.append(number)
+
+        await asyncio.gather(*map(branch, range(4)))
+        await ctx.sleep(1_000)
+        return totals, sorted(done)
+
+    await deploys.deploy(body)
+    assert await deploys.result() == [{"cents": 40}, [0, 1, 2, 3]]
+
+
+@pytest.mark.parametrize(
+    "edit", [("{'notes'", "{'reply': [], 'notes'"), ("['question']", "['system', 'question']")]
+)
+async def test_a_change_reaches_its_own_list_after_an_edit(app, edit):
+    note = "def note(case):\n    case['notes'].append('fraud')\n"
+    lines = (
+        "case = {'notes': ['question']}",
+        "await ctx.step(note, case, key='note')",
+        "await ctx.wait('go')",
+        "return case['notes'][-2:], case.get('reply', [])",
+    )
+    await app.start(note + handler(*lines))
+    await app.deploy(*edit)
+    await app.signal()
+    assert await app.result() == [["question", "fraud"], []]
+
+
+async def test_steps_that_share_a_key_keep_their_outcomes_in_another_order(app):
+    app.outside["orders"] = "ab"
+    lines = (
+        "found = {one: await ctx.step(pay, one, key='pay') for one in outside('orders')}",
+        "await ctx.wait('go')",
+        "return found",
+    )
+    await app.start(handler(*lines))
+    app.outside["orders"] = "ba"
+    await app.signal()
+    assert await app.result() == {"a": "did pay a", "b": "did pay b"}
+    assert app.ledger == ["pay a", "pay b"]
