@@ -14,11 +14,13 @@ from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
 from coord.client.journal_types import (
+    ASIDE_KEY,
     HINT_MARK,
     OBSERVED_HINT,
     PARKED_KEY,
     RESOLVED_KEY,
     UNOBSERVED_KEY,
+    is_aside,
     summary_of,
 )
 
@@ -27,10 +29,6 @@ KEY_READ: Final = f"idempotency key read{HINT_MARK}keyed;"
 CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribute
 GENERATED_KEY: Final = f"generated defaults{HINT_MARK}generated;"
 PATCH_HINT: Final = "patched;"
-# An *aside* says more about one call. It has the hint of a recorded fetch, so that it does not
-# count toward the limits of the journal, which programs of earlier releases may have exhausted.
-_ASIDE: Final = "about "
-_ASIDE_HINT: Final = "fetch;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
@@ -46,7 +44,7 @@ _UNFINISHED: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_NOT_DONE)
 
 
 class Aside(StrEnum):
-    """What an aside says."""
+    """What an aside says about a call: see `ASIDE_KEY`."""
 
     CALL = "call"  # the hints of a wait or message with a key, whose entry the cluster writes
     KEY_READ = "key read"  # the address of a step that has read its idempotency key
@@ -56,11 +54,11 @@ class Aside(StrEnum):
 
     def key(self, slot: Slot, token: int = 0) -> str:
         """Return the key of its entry. The changes of a step belong to one fencing `token`."""
-        return f"{_ASIDE}{slot.scope}: {self} {token}{HINT_MARK}{_ASIDE_HINT}"
+        return f"{ASIDE_KEY}{slot.scope}: {self} {token}{HINT_MARK}{OBSERVED_HINT}"
 
     def describes(self, entry: JournalEntry) -> bool:
         """Return whether an entry is an aside of this kind, without a token."""
-        return entry.hint == _ASIDE_HINT and entry.key.endswith(f": {self} 0")
+        return is_aside(entry) and entry.key.endswith(f": {self} 0")
 
     def item(self, slot: Slot, content: bytes, token: int = 0) -> JournalWrite:
         """Return the item that writes it."""
@@ -131,10 +129,10 @@ class History:
         noted, late = _effects_with_notes(entries), _effects_that_ended_late(entries)
         for entry in entries:
             if entry.hint.startswith(OBSERVED_HINT):
-                self.observed_sizes.append(entry.outcome_bytes)
-                continue
-            if entry.hint == _ASIDE_HINT and entry.key.startswith(_ASIDE):
-                self.asides[entry.stored_key] = entry
+                if is_aside(entry):
+                    self.asides[entry.stored_key] = entry
+                else:
+                    self.observed_sizes.append(entry.outcome_bytes)
                 continue
             if entry.stored_key.endswith(_INHERITED):
                 self.inherited[entry.key.split(" ")[1]] = entry.outcome

@@ -18,6 +18,10 @@ OUTPUT_KEY: Final = f"output{HINT_MARK}output;"
 
 OBSERVED_HINT: Final = "observed;"  # of a call that is recorded for readers, and never replayed
 OBSERVED_FAILURE_HINT: Final = f"{OBSERVED_HINT}failed;"  # its outcome is {"error": TEXT}
+ASIDE_KEY: Final = "about "
+"""Begins the key of an *aside*, in which a worker says more about a call. An aside has the
+`OBSERVED_HINT`, so older workers ignore it and it does not count toward the journal's limits."""
+
 UNOBSERVED_KEY: Final = f"signal not observed{HINT_MARK}unobserved;"
 """Followed by `TOKEN;NUMBER`, this key says that the handler has not seen the signal in that entry.
 A restart under the same fencing token makes the signal unread again."""
@@ -97,6 +101,12 @@ class JournalEntry(NamedTuple):
 def is_discarded(entry: JournalEntry) -> bool:
     """Return whether an operator has discarded the entry, so that a replay must ignore it."""
     return entry.detail.startswith('{"discarded":')
+
+
+def is_aside(entry: JournalEntry) -> bool:
+    """Return whether an entry is an aside. The key of an observed call ends with `@TOKEN`."""
+    is_marked = entry.hint == OBSERVED_HINT and entry.key.startswith(ASIDE_KEY)
+    return is_marked and entry.key.rpartition(" ")[2].isdigit()
 
 
 def discarded_as(entry: JournalEntry) -> tuple[str, str]:

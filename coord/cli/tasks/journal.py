@@ -18,6 +18,7 @@ from coord.client.journal_types import (
     OBSERVED_FAILURE_HINT,
     PARKED_KEY,
     discarded_as,
+    is_aside,
     is_discarded,
     summary_of,
 )
@@ -150,7 +151,7 @@ def _words(entry: JournalEntry) -> tuple[str, str]:
     """Return kind and state in words. A newer cluster may have others."""
     if is_discarded(entry):
         return discarded_as(entry)[0], "discarded"
-    if entry.hint.startswith(_NOTES) or (entry.hint == "fetch;" and entry.key.startswith("about ")):
+    if entry.hint.startswith(_NOTES) or is_aside(entry):
         return "note", "done"
     return _WORDS.get(entry.state, ("unknown", "unknown"))
 

@@ -16,6 +16,7 @@ from coord.client.journal_types import (
     OBSERVED_HINT,
     JournalEntry,
     JournalState,
+    is_aside,
     is_discarded,
     summary_of,
 )
@@ -92,7 +93,7 @@ class Cases:
     def _is_chosen(self, entry: JournalEntry) -> bool:
         is_call = entry.state <= JournalState.EFFECT_NOT_DONE and not is_discarded(entry)
         is_note = entry.hint.partition(";")[0] and not entry.hint.startswith(OBSERVED_HINT)
-        if not is_call or (is_note and not _is_failure(entry)):
+        if not is_call or is_aside(entry) or (is_note and not _is_failure(entry)):
             return False
         name = step_name(entry)
         return any(name == one or fnmatchcase(name, one) for one in self._patterns)

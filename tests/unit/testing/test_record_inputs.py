@@ -14,6 +14,7 @@ from pydantic import AnyUrl, BaseModel, SecretStr, field_serializer
 
 from agentnode import Agent, Context, TaskContext
 from coord.client import JournalEntry, JournalState, NotFoundError
+from coord.client.journal_types import is_aside
 from coord.client.runs import inputs as forms
 from coord.client.runs.input_reading import read_inputs
 from coord.client.runs.inputs import StepInputs, step_name
@@ -66,7 +67,7 @@ async def test_every_way_in_which_a_call_ends() -> None:
     found, entries = await run(handler)
     assert found[0] == {"prompt": "a", "*args": [2], "tone": "dry"}
     assert [one["items"] for one in found[1:]] == [[3], [], [9], [2]]
-    calls = [one for one in entries if not one.key.startswith("about ")]  # not what `slow` changed
+    calls = [one for one in entries if not is_aside(one)]  # not what `slow` changed
     assert [step_name(one) for one in calls] == ["ask", "wait#2", "slow", "slow", "mail"]
     assert [round(one.duration_ms / 1_000) for one in calls] == [0, 3, 0, 1, 2]
     found, without = await run(handler, False)

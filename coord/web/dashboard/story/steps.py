@@ -9,7 +9,7 @@ from typing import Final
 
 from coord.client import JournalEntry, JournalState, RunAttempt
 from coord.client.history.costs import ModelCall
-from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_discarded
+from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_aside, is_discarded
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.web.dashboard.story.conversation import parsed
@@ -23,7 +23,6 @@ _CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
 _BOOKKEEPING: Final = re.compile(
     r"child (t\d+(-[0-9a-f]{32})?|[0-9a-f]{24,}) [a-z]+ \d+"
     r"|(child \S+|agent_run|begin_graph):[\w-]{8,}(#\d+)?"
-    r"|about (step|effect|wait) .*: [a-z ]+ \d+"
     r"|needs_approval:.*@[0-9a-f]{12}|\$reply:\d+:arrived|board\..* look \d+"
 )
 # By the first field of an entry's hint. Entries with any other note are only for a replay.
@@ -133,7 +132,8 @@ def _name_of(entry: JournalEntry) -> str:
 def _is_internal(entry: JournalEntry) -> bool:
     if entry.state in _SIGNALS and not is_discarded(entry):  # a wait shows the one that it took
         return entry.state is JournalState.SIGNAL_TAKEN or entry.signal.startswith("$")
-    return note_of(entry) not in ("", *_NOTES) or bool(_BOOKKEEPING.fullmatch(entry.key))
+    is_note = note_of(entry) not in ("", *_NOTES) or is_aside(entry)
+    return is_note or bool(_BOOKKEEPING.fullmatch(entry.key))
 
 
 def _join_approvals(steps: Iterable[Step]) -> None:
