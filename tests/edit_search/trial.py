@@ -72,6 +72,7 @@ class Trial:
 
     def _deploy(self, text: str) -> Any:
         module = load(text, self._world)
+        self._types = set(module.agent.registry.types)
         self._workers = self._cluster.work(module.agent, slots=8, lease_ttl_ms=BACKOFF_S * 1_000)
         return module
 
@@ -112,12 +113,22 @@ class Trial:
                 ledger.ending, ledger.result = "parked", str(parked)
             elif await self._respond(tasks) or not is_idle:
                 continue
+            elif not ignore_parked and (orphan := await self._orphan()):
+                ledger.ending, ledger.result = "parked", f"no handler has the name {orphan!r}"
             else:
                 break
             return ledger.ending
         ledger.ending = "stuck"
         ledger.result = (await self._tasks.explain(self._handle.task_id)).summary
         return ledger.ending
+
+    async def _orphan(self) -> str:
+        """Return the type of an unfinished child whose task was renamed without an alias. Like a
+        parked run, it waits for a worker with the earlier code."""
+        tasks = await self._tasks.list("default")
+        return next(
+            (one.type for one in tasks if not (one.finished or one.type in self._types)), ""
+        )
 
     def _has_reached_stop(self) -> bool:
         if self._stop.kind == "suspend":

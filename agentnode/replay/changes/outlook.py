@@ -35,6 +35,8 @@ class Outlook:
     def is_gone(self, fact: Fact) -> bool:
         """Return whether the run has probably left a record behind for good."""
         visit, program, ahead = self._visit, self._program, self._ahead
+        if fact.is_edited and visit.function == "<lambda>" and self.wraps(fact):
+            return True
         if program is not None and ahead is not None and fact.hints.branch != THREAD:
             is_named = bool(fact.code) and UNNAMED not in fact.marks.flags
             names, labels = _words_of(fact)

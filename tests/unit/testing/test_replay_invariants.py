@@ -220,6 +220,14 @@ async def test_an_inserted_action_runs_only_if_an_operator_allows_it(app, added)
     assert (await app.cluster.client.mailboxes.send("editors", "next")).offset == 2
 
 
+async def test_a_lambda_around_a_paid_step_parks_although_a_later_line_names_it(app):
+    await app.start(ARTICLE.replace("return text", "return await ctx.step(ask, text)"))
+    await app.deploy('ask, "tides", key="draft"', 'lambda: ask("tides")')
+    await app.signal()
+    assert await app.parked()
+    assert app.ledger == ["ask tides"]
+
+
 async def test_a_step_may_not_take_the_place_of_an_action(app):
     await app.start(ARTICLE)
     await app.deploy(SEND, "await ctx.step(act, 'mail')")
