@@ -16,7 +16,7 @@ from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench
 
 STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
-FAILED_ONCE = (504, 824, 1890, 2423, 2527, 2895, 2899, 5741, 10357, 11779, 61499)
+FAILED_ONCE = (310, 504, 743, 824, 1890, 2423, 2527, 2895, 2899, 5741, 10357, 11779, 61499)
 FAILED_ONCE += (101326, 102574, 102857, 104618, 106804, 204059, 212247, 212832)
 FAILED_ONCE += (313701, 313965, 411347, 412837)
 EDIT_FAILED_ONCE = (34, 41, 53, 122, 158, 161, 208, 220, 325, 365, 488)

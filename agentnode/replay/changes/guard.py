@@ -483,6 +483,8 @@ class Guard:
         past, comparison = self.past, self._comparison
         first = 0 if visit.passed == math.inf else past.horizon
         steps = (fact for fact in past.open_facts(visit.scope) if fact.role is Role.STEP)
+        # Unchanged code gets the outcome of a key whenever it asks again.
+        steps = (fact for fact in steps if fact.is_edited or not fact.has_key)
         stale = [fact for fact in steps if fact.position > first]
         if stale and self._others.is_busy(visit):
             stale = [fact for fact in stale if not comparison.is_foreign(fact, visit)]

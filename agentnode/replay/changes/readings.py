@@ -141,7 +141,8 @@ class Readings:
         if visit.commits and (outlook.has_key_ahead(fact) or visit.is_allowed):
             return Verdict.UNRELATED  # invariant 1 judges an inserted commitment
         has_key = visit.call.named and not is_derived(visit.call.identity)
-        if has_key and not (fact.is_edited or fact.is_paid):
+        may_pay_again = fact.is_paid and visit.recorded_at == math.inf
+        if has_key and not (fact.is_edited or may_pay_again):
             return Verdict.UNRELATED
         if not (is_same_target or fact.has_key) and not outlook.is_in_loop and fact.is_edited:
             return Verdict.UNRELATED
@@ -154,6 +155,8 @@ class Readings:
         )
         if self._comparison.is_redeployed(fact, visit) and not fact.is_edited:
             fact = replace(fact, is_edited=True)
+        if visit.recorded_at < math.inf and not (is_same_place or fact.is_edited):
+            return Verdict.UNRELATED  # it has an outcome of its own, from a failed attempt
         found = verifier.verdict(fact, likeness)
         is_elsewhere = found is Verdict.UNRELATED and fact.role is Role.STEP and not fact.has_key
         return Verdict.PARK if is_elsewhere and outlook.is_gone(fact) else found
