@@ -18,7 +18,7 @@ from tests.edit_search import documented, edits, generated
 from tests.edit_search.judge import Evidence, Fault, faults
 from tests.edit_search.ledger import Ledger
 from tests.edit_search.programs import Program, declaration, definitions, extract
-from tests.edit_search.source import instrument
+from tests.edit_search.source import can_be_imported, instrument
 from tests.edit_search.trial import NEVER, Stop, Trial
 
 GENERATED = 12
@@ -109,7 +109,7 @@ class Search:
 
     async def is_deployable(self, answer: str, edit: str) -> bool:
         """Return whether the edited program works by itself. Nobody would deploy it otherwise."""
-        if self._release(edit) is None:
+        if (release := self._release(edit)) is None or not can_be_imported(release[1]):
             return False
         original, _ = await self.fresh_run(answer)
         edited, _ = await self.fresh_run(answer, edit)

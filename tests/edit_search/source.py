@@ -167,3 +167,13 @@ def load(text: str, world: object) -> ModuleType:
     )
     exec(code, vars(module))
     return module
+
+
+@functools.lru_cache(maxsize=64)
+def can_be_imported(text: str) -> bool:
+    """Return False if an edit has broken the code at the top level of the module."""
+    try:
+        load(text, can_be_imported)  # no program uses its world before a handler runs
+    except Exception:
+        return False
+    return True
