@@ -376,3 +376,27 @@ async def test_a_decision_to_keep_outlives_a_comment(app):
     await app.resolve(keep=True)
     await app.deploy(*edit, "return text", "return text  # as approved")
     assert await app.result() == "tides 1"
+
+
+async def test_a_changed_setting_does_not_send_a_rejected_refund(app):
+    app.outside["limit"] = 100
+    text = REFUND.replace("for order in ORDERS:", "if order := 'a':")
+    await app.start(text.replace("> LIMIT", "> outside('limit')").replace("PAYMENT", PAYMENTS[4]))
+    app.outside["limit"] = 200
+    await app.decide("refund", approve=False)
+    assert "step 'send' in work is new, and step 'approve refund'" in await app.parked()
+    assert await app.cluster.client.mailboxes.receive("bank", wait_ms=0) is None
+
+
+async def test_a_new_step_that_has_replaced_a_draft_parks_before_the_signal_counts(app):
+    await app.start("""
+        @task
+        async def work(ctx: Context) -> str:
+            text = await ctx.step(ask, "tides")
+            await ctx.wait("go")
+            return await ctx.step(ask, text)
+    """)
+    await app.deploy('ask, "tides"', 'act, "draft"')
+    await app.signal()
+    assert "step 'ask' of entry 1 was skipped" in await app.parked()
+    assert app.ledger == ["ask tides", "draft"]
