@@ -54,7 +54,8 @@ class Handle(Generic[R]):
     async def result(self, *, timeout_ms: Duration | None = None) -> R:
         """Wait for the result and return it, decoded to the function's return annotation. Raises
         TaskFailedError if the task finishes without a result, and DeadlineError if it has not
-        finished within `timeout_ms` (default: no limit)."""
+        finished within `timeout_ms` (default: no limit). If the task has been purged, the result
+        comes from the history; NotFoundError says why if it is not there."""
         end = self._end
         if end is None:
             client = await self._connections.client()

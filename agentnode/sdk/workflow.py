@@ -27,7 +27,7 @@ from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
-from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
+from agentnode.sdk.workflow_handle import WorkflowHandle, handle_of, workflow_result
 from coord.client import (
     AppVersion,
     Between,
@@ -189,9 +189,7 @@ class WorkflowFunction(Generic[P, R]):
                 if differs != "input" or not await self._is_repeat(client, id, payload, attributes):
                     raise
                 return WorkflowHandle(id, self._connections, self.result_type, existed=True)
-        return WorkflowHandle(
-            started.workflow_id, self._connections, self.result_type, existed=started.existed
-        )
+        return handle_of(started, self._connections, self.result_type)
 
     async def _is_repeat(
         self, client: Client, workflow_id: str, payload: bytes, attributes: Mapping[str, Any] | None

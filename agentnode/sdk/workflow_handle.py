@@ -19,6 +19,7 @@ from coord.client import (
     CoordError,
     NodeState,
     OutputEvent,
+    StartedWorkflow,
     Workflow,
     WorkflowEvent,
     WorkflowExplanation,
@@ -27,7 +28,8 @@ from coord.client import (
     WorkflowState,
 )
 from coord.client.workflows.definitions import AnyDefinition
-from coord.client.workflows.ending import check_handlers_finished
+from coord.client.workflows.ending import check_handlers_finished, check_has_result
+from coord.client.workflows.waiting import Waiter, revision_of
 from coord.client.workflows.workflows import Workflows
 from coord.common.escapes import escape_text
 from coord.workflow.problems import did_you_mean
@@ -53,6 +55,7 @@ class WorkflowHandle(Generic[R]):
         self.existed = existed
         self._connections = connections
         self._result_type = result_type
+        self._create_revision = 0  # unknown
 
     def __repr__(self) -> str:
         return f"WorkflowHandle({self.workflow_id!r})"
@@ -65,19 +68,27 @@ class WorkflowHandle(Generic[R]):
         completes but its output node failed or was skipped. Raises DeadlineError if it has not
         finished within `timeout_ms` (default: no limit). Raises another CoordError if the cluster
         does not respond within the client's timeout; the workflow keeps running, so you can call
-        again.
+        again. If the workflow has been purged, the result comes from the history.
         """
-        workflows = await self._workflows()
+        workflows, pack = await self._workflows(), partial(packed, self._result_type)
         async with progress_shown(progress, workflows.watch(self.workflow_id, omit_large=True)):
             with slot_lent():
-                end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
+                outcome = await self._waiter(workflows).outcome(to_ms(timeout_ms))
+        end = outcome.with_result()
         try:
-            data = await result_data(workflows, end, partial(packed, self._result_type))
+            if outcome.is_purged and end.has_results:
+                check_has_result(end)
+                data = pack(outcome.all_results())
+            else:
+                data = await result_data(workflows, end, pack)
         except WorkflowFailedError as error:
             await self._add_traceback(error)
             raise
         result: R = workflow_result(self._result_type, self.workflow_id, data)
         return result
+
+    def _waiter(self, workflows: Workflows) -> Waiter:
+        return Waiter(workflows._core, self.workflow_id, None, self._create_revision)
 
     async def _add_traceback(self, error: WorkflowFailedError) -> None:
         """A workflow's error has only the first line of its failed task's error."""
@@ -96,11 +107,9 @@ class WorkflowHandle(Generic[R]):
         limit)."""
         workflows = await self._workflows()
         with slot_lent():
-            end = await workflows.wait(
-                self.workflow_id, wait_ms=to_ms(timeout_ms), for_handlers=True
-            )
-        check_handlers_finished(end)
-        return end.handlers
+            outcome = await self._waiter(workflows).outcome(to_ms(timeout_ms), for_handlers=True)
+        check_handlers_finished(outcome.workflow)
+        return outcome.workflow.handlers
 
     async def status(self) -> WorkflowState:
         """Return the state of the workflow."""
@@ -240,9 +249,7 @@ class WorkflowHandle(Generic[R]):
         started = await client.workflows.fork(
             self.workflow_id, node, new_id=id, input=data, definition=definition
         )
-        return WorkflowHandle(
-            started.workflow_id, self._connections, self._result_type, existed=started.existed
-        )
+        return handle_of(started, self._connections, self._result_type)
 
     async def skip(self, node: str, reason: str = "") -> NodeState:
         """Skip an unfinished node. Nodes that depend on its success are skipped too."""
@@ -255,6 +262,17 @@ class WorkflowHandle(Generic[R]):
 
     async def _workflows(self) -> Workflows:
         return (await self._connections.client()).workflows
+
+
+def handle_of(
+    started: StartedWorkflow, connections: Connections, result_type: ValueType
+) -> WorkflowHandle[Any]:
+    """Return a handle that waits for this very workflow, even if its ID is reused later."""
+    handle: WorkflowHandle[Any] = WorkflowHandle(
+        started.workflow_id, connections, result_type, existed=started.existed
+    )
+    handle._create_revision = revision_of(started)
+    return handle
 
 
 def _node_or_adder(workflow: Workflow, name: str) -> WorkflowNode:

@@ -135,7 +135,7 @@ class ListRunsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
-    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back")
+    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back", "create_revision", "outcome_only")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     OMIT_VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -143,6 +143,8 @@ class GetRunRequest(_message.Message):
     ATTEMPTS_ONLY_FIELD_NUMBER: _ClassVar[int]
     KEEP_INPUTS_FIELD_NUMBER: _ClassVar[int]
     TURNS_BACK_FIELD_NUMBER: _ClassVar[int]
+    CREATE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_ONLY_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     workflow_id: str
     omit_values: bool
@@ -150,10 +152,12 @@ class GetRunRequest(_message.Message):
     attempts_only: bool
     keep_inputs: bool
     turns_back: int
-    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ..., keep_inputs: bool = ..., turns_back: _Optional[int] = ...) -> None: ...
+    create_revision: int
+    outcome_only: bool
+    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ..., keep_inputs: bool = ..., turns_back: _Optional[int] = ..., create_revision: _Optional[int] = ..., outcome_only: bool = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
-    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete")
+    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete", "merged_into", "results")
     class ChargesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -177,6 +181,8 @@ class GetRunResponse(_message.Message):
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     ARGUMENT_NAMES_FIELD_NUMBER: _ClassVar[int]
     INPUT_INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    MERGED_INTO_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     run: Run
     input: bytes
@@ -193,7 +199,15 @@ class GetRunResponse(_message.Message):
     feature_level: int
     argument_names: _containers.RepeatedScalarFieldContainer[str]
     input_incomplete: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: bool = ...) -> None: ...
+    merged_into: str
+    results: RecordedResults
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: bool = ..., merged_into: _Optional[str] = ..., results: _Optional[_Union[RecordedResults, _Mapping]] = ...) -> None: ...
+
+class RecordedResults(_message.Message):
+    __slots__ = ("results",)
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.NodeResult]
+    def __init__(self, results: _Optional[_Iterable[_Union[_workflow_pb2.NodeResult, _Mapping]]] = ...) -> None: ...
 
 class GetCostRequest(_message.Message):
     __slots__ = ("by", "queue", "labels", "since_unix_ms", "until_unix_ms", "task_id", "workflow_id", "omit_descendants", "interval_ms", "list_calls", "limit", "before_revision")

@@ -717,16 +717,18 @@ class StartWorkflowRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., definition: _Optional[str] = ..., input: _Optional[bytes] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., retention_ms: _Optional[int] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowResponse(_message.Message):
-    __slots__ = ("header", "id", "existed", "warning")
+    __slots__ = ("header", "id", "existed", "warning", "create_revision")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     EXISTED_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
+    CREATE_REVISION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     id: str
     existed: bool
     warning: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: bool = ..., warning: _Optional[str] = ...) -> None: ...
+    create_revision: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: bool = ..., warning: _Optional[str] = ..., create_revision: _Optional[int] = ...) -> None: ...
 
 class GetWorkflowRequest(_message.Message):
     __slots__ = ("id", "without_nodes", "after_node", "limit", "accept_pointers")

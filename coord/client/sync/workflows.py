@@ -244,8 +244,8 @@ class Workflows:
         wait for its `on_failure` and `on_exit` handlers.
 
         After `wait_ms` (default: no limit), the workflow is returned in its current state, so check
-        `finished`. `timeout_ms` limits how long a node may take to respond. Raises NotFoundError if
-        the workflow does not exist."""
+        `finished`. `timeout_ms` limits how long a node may take to respond. A purged workflow is
+        read from the history. Raises NotFoundError if that lacks the workflow or its result."""
         return self._loop.run(
             self._inner.wait(
                 workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms, for_handlers=for_handlers
@@ -301,7 +301,7 @@ class Workflows:
     ) -> builtins.list[bytes | None]:
         """Return a node's current results, starting at index `first`. The default node is the
         workflow's output. A map has one result per task, in item order, with None for tasks that
-        failed or have not finished.
+        failed or have not finished. The output of a purged workflow is read from the history.
 
         `timeout_ms` applies to each underlying request. If you pass a claimed `task` that consumes
         the results, the work permission is sufficient; with a `limit` too, the list then ends after

@@ -1,5 +1,5 @@
 """Waiting for any number of tasks: for all of them, or for each in the order in which they end. The
-client asks for some at a time."""
+client asks for some at a time, and reads those that were purged from the history."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from contextlib import aclosing
 from coord.client.blobs.large_values import has_pointers, whole_task
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
+from coord.client.history.outcomes import purged_tasks, with_successor
 from coord.client.tasks.convert import task_from
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
     DeadlineError,
     InvalidArgumentError,
-    NotFoundError,
 )
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.shared_waits import WAIT_TASK
@@ -68,7 +68,7 @@ class Waiting:
         except CoordError:
             return []  # this wait outlasts an outage until its own deadline
         self._answered = self._is_over
-        return [] if found is None else [task_from(found)]
+        return [] if found is None else [await with_successor(core, task_from(found))]
 
     async def _chunk(self, task_ids: Sequence[str]) -> list[Task]:
         while True:
@@ -81,9 +81,12 @@ class Waiting:
                 half = len(task_ids) // 2  # together they do not fit in one answer
                 return await self._chunk(task_ids[:half]) + await self._chunk(task_ids[half:])
             self._answered = True
-            _check_known(reply)
+            if reply.unknown_task_ids:
+                purged = await purged_tasks(self._core, reply.unknown_task_ids)
+                rest = [one.task_id for one in reply.tasks]
+                return purged + (await self._chunk(rest) if rest else [])
             if reply.all_done or self._is_over:
-                return [task_from(task) for task in reply.tasks]
+                return [await with_successor(self._core, task_from(one)) for one in reply.tasks]
 
     async def _ask(self, task_ids: Sequence[str]) -> pb.WaitTasksResponse:
         if self._is_over and self._answered:
@@ -184,7 +187,7 @@ class Ends:
                 (task_id,) = task_ids
                 found = await core.waits.finished(task_id, self._omit_payload, wait_s, timeout_ms)
                 if found is not None:
-                    return [task_from(found)]
+                    return [await with_successor(core, task_from(found))]
             request = pb.WaitTasksRequest(
                 task_ids=task_ids,
                 omit_payload=self._omit_payload,
@@ -192,8 +195,11 @@ class Ends:
                 accept_pointers=True,
             )
             reply = await core.polls.poll(_method(task_ids), request, self._deadline, timeout_ms)
-            _check_known(reply)
-            if ended := [task for task in map(task_from, reply.tasks) if task.finished]:
+            ended = await purged_tasks(core, reply.unknown_task_ids)
+            ended.sort(key=lambda task: task.mod_revision)
+            tasks = map(task_from, reply.tasks)
+            ended += [await with_successor(core, task) for task in tasks if task.finished]
+            if ended:
                 return ended
             if not request.wait_ms:
                 more = f" and {len(task_ids) - 1} more" if len(task_ids) > 1 else ""
@@ -212,9 +218,3 @@ async def ends_of_bursts(
 
 def _method(task_ids: Collection[str]) -> _Method:
     return WAIT_TASK if len(task_ids) == 1 else WAIT_TASKS
-
-
-def _check_known(reply: pb.WaitTasksResponse) -> None:
-    if reply.unknown_task_ids:
-        names = ", ".join(reply.unknown_task_ids[:10])
-        raise NotFoundError(f"not found, or already purged: {names}", "TASK_NOT_FOUND")

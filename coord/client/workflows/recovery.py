@@ -28,6 +28,7 @@ from coord.client.workflows.definitions import (
     version_of,
 )
 from coord.client.workflows.stored import StoredDefinitions
+from coord.client.workflows.waiting import started_from
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
@@ -133,6 +134,6 @@ async def fork(
         reply = await core.write(FORK_WORKFLOW, build, timeout_ms)
         if reply.warning:
             logging.getLogger("coord").warning("%s", reply.warning)
-        return StartedWorkflow(reply.id, reply.existed)
+        return started_from(reply)
 
     return await traced_start("", start)

@@ -10,10 +10,11 @@ from typing import Final
 from coord.client.blobs.large_values import whole_workflow
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
+from coord.client.history.outcomes import Outcome, purged_workflow
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
 from coord.client.transport.retry import Deadline, end_of_wait
-from coord.client.workflow_types import NodeState, Workflow, WorkflowNode
+from coord.client.workflow_types import NodeState, StartedWorkflow, Workflow, WorkflowNode
 from coord.client.workflows.convert import workflow_from
 from coord.common import clock
 from coord.common.records import dataclass
@@ -31,19 +32,53 @@ Get = Callable[..., Awaitable[Workflow]]
 """`Workflows.get`."""
 
 
+class _Started(StartedWorkflow):
+    """Adds an attribute, because programs unpack the tuple's two fields."""
+
+    create_revision: int
+
+    def __repr__(self) -> str:
+        return repr(StartedWorkflow(*self))
+
+
+def started_from(reply: pb.StartWorkflowResponse) -> StartedWorkflow:
+    """Return the result of a start or a fork."""
+    started = _Started(reply.id, reply.existed)
+    started.create_revision = reply.create_revision
+    return started
+
+
+def revision_of(started: StartedWorkflow) -> int:
+    """Return the revision at which a workflow was created, or 0 if the node did not report it."""
+    return getattr(started, "create_revision", 0)
+
+
 @dataclass(frozen=True, slots=True)
 class Waiter:
-    """The waits for one workflow. `timeout_ms` is the time in which a node must answer."""
+    """The waits for one workflow. `timeout_ms` is the time in which a node must answer. An ID can
+    be reused after a purge, so `create_revision`, unless it is 0, selects one of its workflows."""
 
     core: ClientContext
     workflow_id: str
     timeout_ms: Duration | None
+    create_revision: int = 0
+
+    async def outcome(self, wait_ms: int | None, for_handlers: bool = False) -> Outcome:
+        """Do the same as `end`, but with large values, and from the history after a purge."""
+        try:
+            found = await self.end(wait_ms, for_handlers)
+            return Outcome(await whole_workflow(self.core, found, self.timeout_ms))
+        except NotFoundError as error:
+            return await purged_workflow(self.core, self.workflow_id, error, self.create_revision)
 
     async def end(self, wait_ms: int | None, for_handlers: bool = False) -> Workflow:
         """Return the workflow without its nodes once it has ended, or after `wait_ms`."""
         end = end_of_wait(wait_ms)
         while True:
             found = await self._poll(0, end, for_handlers)
+            if self.create_revision not in (0, found.create_revision):
+                message = f"workflow {self.workflow_id!a} was purged, and another now has its ID"
+                raise NotFoundError(message, "WORKFLOW_NOT_FOUND", {"workflow": self.workflow_id})
             is_done = found.cleaned_up if for_handlers else found.finished
             if is_done or (end is not None and end.remaining_ms <= 0):
                 return found

@@ -13,6 +13,7 @@ from coord.client.blobs.transfer import Owner
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
+from coord.client.history.outcomes import purged_workflow
 from coord.client.paging import Pager
 from coord.client.tasks.convert import parent_message
 from coord.client.tasks.tracing import traced_start
@@ -52,7 +53,7 @@ from coord.client.workflows.convert import (
 from coord.client.workflows.definitions import AnyDefinition, definition_of, version_of
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.upgrading import Upgrade
-from coord.client.workflows.waiting import Waiter
+from coord.client.workflows.waiting import Waiter, started_from
 from coord.common.pointers import MARK, MAX_INLINE_BYTES, TOO_LARGE_TO_SHOW
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
@@ -167,7 +168,7 @@ class Workflows(Controls):
                     denied.metadata,
                 ) from None
             reply = await self._core.write(START_WORKFLOW, build, timeout_ms)
-        return StartedWorkflow(reply.id, reply.existed)
+        return started_from(reply)
 
     async def get(
         self,
@@ -230,11 +231,11 @@ class Workflows(Controls):
         wait for its `on_failure` and `on_exit` handlers.
 
         After `wait_ms` (default: no limit), the workflow is returned in its current state, so check
-        `finished`. `timeout_ms` limits how long a node may take to respond. Raises NotFoundError if
-        the workflow does not exist.
+        `finished`. `timeout_ms` limits how long a node may take to respond. A purged workflow
+        is read from the history. Raises NotFoundError if that lacks the workflow or its result.
         """
-        found = await Waiter(self._core, workflow_id, timeout_ms).end(to_ms(wait_ms), for_handlers)
-        return await whole_workflow(self._core, found, timeout_ms)
+        waiter = Waiter(self._core, workflow_id, timeout_ms)
+        return (await waiter.outcome(to_ms(wait_ms), for_handlers)).with_result()
 
     async def watch(
         self,
@@ -291,7 +292,7 @@ class Workflows(Controls):
     ) -> builtins.list[bytes | None]:
         """Return a node's current results, starting at index `first`. The default node is the
         workflow's output. A map has one result per task, in item order, with None for tasks that
-        failed or have not finished.
+        failed or have not finished. The output of a purged workflow is read from the history.
 
         `timeout_ms` applies to each underlying request. If you pass a claimed `task` that consumes
         the results, the work permission is sufficient; with a `limit` too, the list then ends after
@@ -332,10 +333,13 @@ class Workflows(Controls):
         `omit_large` works as in `get`."""
         pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
         if not node:
-            shown = await self.get(
-                workflow_id, without_nodes=True, omit_large=True, stale=stale, timeout_ms=timeout_ms
-            )
-            node = shown.output
+            get = partial(self.get, without_nodes=True, omit_large=True, stale=stale)
+            try:
+                node = (await get(workflow_id, timeout_ms=timeout_ms)).output
+            except NotFoundError as error:
+                recorded = await purged_workflow(self._core, workflow_id, error)
+                for result in recorded.all_results()[first:][:limit]:
+                    yield result
             if not node:
                 return
         request = pb.NodeResultsRequest(

@@ -17,6 +17,7 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
 from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.causes import Cause, error_text
+from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import CANCELLED, TaskState
 from coord.core.workflows.state.records import TERMINAL, Workflow, WorkflowEvent
@@ -41,6 +42,7 @@ _SUCCESS: Final = Result.SUCCESS
 _CHANGED: Final = WorkflowEvent.CHANGED
 _TOKEN: Final = 2  # positions in a `LeaseEnd`
 _OUTCOME: Final = 5
+_SUCCESSORS_LEVEL: Final = 10  # older nodes could not read a copy of a record with that field
 
 log = structlog.get_logger("coord.history")
 
@@ -253,10 +255,12 @@ class Capture:
                 workflow_id, node = self._tables.flows.place_of(task)[:2]
             head += (workflow_id, node, *self._parent_of(serial, namespace, more))
             terms = " ".join([terms, *more])
-        if task.journal_size or task.spending is not None or flow is not None:
+        is_replaceable = task.cause and self._ctx.level >= _SUCCESSORS_LEVEL
+        successor = merged_into(self._tables, task) if is_replaceable else ""
+        if task.journal_size or task.spending is not None or flow is not None or successor:
             given = None if flow is None else workflows.input_of(self._state, task)
             body += (self._steps_of(serial), _spending_of(task), given, task.options.payload_form)
-        self._add(head, terms, error, body)
+        self._add(head, terms, error, (*body, successor) if successor else body)
 
     def _add_blocks(self, completions: list[Completion]) -> None:
         wall_ms = self._ctx.wall_ms

@@ -106,7 +106,7 @@ class Calls(NamedTuple):
 class TaskBody(NamedTuple):
     """The rest of a task. `steps` have the fields of `coord.core.journal.state.Entry`. `spending`
     has the last totals by lease and by attempt, with late reports. `flow_input` is a
-    `FlowInput`."""
+    `FlowInput`. `merged_into` is the ID of the task that has replaced a debounced one."""
 
     payload: Value
     result: Value
@@ -115,6 +115,7 @@ class TaskBody(NamedTuple):
     spending: tuple[Mapping[int, Amounts], Mapping[int, Amounts]] | None = None
     flow_input: tuple[Any, ...] | None = None
     payload_form: int = 0
+    merged_into: str = ""
 
 
 class FlowInput(NamedTuple):

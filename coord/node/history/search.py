@@ -68,8 +68,13 @@ def find_turn(store: Store, found: Found, back: int, since_ms: int) -> Found:
     return Found(found.records)
 
 
-def find_workflow(store: Store, namespace: str, workflow_id: str, since_ms: int) -> Found:
-    """Return the records of the newest workflow with an ID."""
+def find_workflow(
+    store: Store, namespace: str, workflow_id: str, since_ms: int, serial: int = 0
+) -> Found:
+    """Return the records of the newest workflow with an ID, or of the one with this `serial`."""
+    if serial:
+        found = _find(store, namespace, serial, since_ms)
+        return found if found.records and found.records[0].head.id == workflow_id else Found([])
     conditions = Conditions(term(namespace, WORKFLOW, workflow_id), b"", since_ms, LAST)
     heads = _search(store, conditions, 1, 0).heads
     return _find(store, namespace, heads[0].serial, since_ms) if heads else Found([])

@@ -69,12 +69,16 @@ def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
 
 
 def _started(command: StartWorkflow, reply: WorkflowStarted, lookup: Lookup) -> Message:
-    return pb.StartWorkflowResponse(id=reply.id, existed=reply.existed)
+    return pb.StartWorkflowResponse(
+        id=reply.id, existed=reply.existed, create_revision=reply.revision
+    )
 
 
 def _forked(command: ForkWorkflow, reply: WorkflowStarted, lookup: Lookup) -> Message:
     warning = warning_of_fork(lookup.state, reply.revision)
-    return pb.StartWorkflowResponse(id=reply.id, existed=reply.existed, warning=warning)
+    return pb.StartWorkflowResponse(
+        id=reply.id, existed=reply.existed, warning=warning, create_revision=reply.revision
+    )
 
 
 def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:

@@ -127,11 +127,14 @@ def run_response(
     assert found.run is not None
     response = pb.GetRunResponse(run=run_message(found.run.head, caller))
     response.run.error = found.run.error
+    if request.outcome_only:
+        _put_outcome(response, found, read)
+        return response
     with_values = not request.omit_values and not request.offset
     if found.run.head.queue:
         task = TaskBody(*found.body)
         response.idempotency_key = task.idempotency_key
-        response.payload_form = task.payload_form
+        response.payload_form, response.merged_into = task.payload_form, task.merged_into
         if with_values:
             given = read(task.payload)
             if task.flow_input is not None:
@@ -147,12 +150,34 @@ def run_response(
         info = WorkflowInfo(*workflow.info)
         if with_values:
             response.input, response.result = _workflow_values(workflow, info, read)
-        info = info._replace(result=b"", handlers=tuple([NodeInfo(*one) for one in info.handlers]))
-        response.workflow.CopyFrom(workflow_message(info, read))
+        response.workflow.CopyFrom(_workflow(info, read))
         items = [(response.nodes, partial(_node, *node)) for node in workflow.nodes]
         items += [(response.events, partial(_event, event)) for event in workflow.events]
     _fill(response, items, request.offset)
     return response
+
+
+def _put_outcome(response: pb.GetRunResponse, found: Found, read: Read) -> None:
+    if response.run.kind == TASK:
+        task = TaskBody(*found.body)
+        response.idempotency_key, response.merged_into = task.idempotency_key, task.merged_into
+        response.result = _shown(read(task.result))
+        return
+    workflow = WorkflowBody(*found.body)
+    info = WorkflowInfo(*workflow.info)
+    response.workflow.CopyFrom(_workflow(info, read))
+    response.result = _shown(read(info.result))
+    if workflow.results is not None:
+        results = [_read_result(one, read) for one in workflow.results]
+        if not any(one and MARK in one for one in results):
+            response.results.SetInParent()
+            for one in results:
+                response.results.results.add(result=one)
+
+
+def _workflow(info: WorkflowInfo, read: Read) -> workflow_pb2.WorkflowInfo:
+    handlers = tuple([NodeInfo(*one) for one in info.handlers])
+    return workflow_message(info._replace(result=b"", handlers=handlers), read)
 
 
 def _fill(response: pb.GetRunResponse, items: Sequence[_Item], offset: int) -> None:

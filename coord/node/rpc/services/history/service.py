@@ -121,11 +121,12 @@ class HistoryService:
         checked(validate_name("task_id" if request.task_id else "workflow_id", run_id))
         await self._read(call, MAX_WORKFLOW_BYTES)
         since_ms, serial = self._history.since_ms, min(serial_of(request.task_id), LAST)
+        created = min(request.create_revision, LAST)
         found = await self._history.read(
             lambda store: (
                 find_task(store, namespace, serial, since_ms)
                 if request.task_id
-                else find_workflow(store, namespace, run_id, since_ms)
+                else find_workflow(store, namespace, run_id, since_ms, created)
             )
         )
         if found.records:
