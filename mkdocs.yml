@@ -38,6 +38,7 @@ nav:
           - guides/run-and-serve.md
           - guides/large-values.md
           - guides/children.md
+          - guides/recovering.md
           - guides/streaming.md
           - guides/schedules.md
           - guides/caching.md

@@ -3,7 +3,8 @@
 1. A step draws a random token. Its arguments, those of the call, identify the child.
 2. A step submits the child with the token as its idempotency key, and returns the id.
 3. A wait takes the signal that the cluster sends whenever the child ends.
-4. A step reads the outcome. If an operator has retried the child meanwhile, 3 follows again.
+4. A step reads the outcome. If the child runs again, 3 follows again. An operator may have retried
+   the child, or this task: then the step has the child retried.
 
 Only the first call needs an identity: the others have keys. Nothing else is awaited, so gathers and
 races over children replay in order. Threads run the same code, with calls that block."""
@@ -28,14 +29,26 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
+from agentnode.replay.failed_children import RETRY_CHILD_LEVEL
 from agentnode.replay.outcomes import stored
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
-from coord.client import Client, CoordError, DeadlineError, NotFoundError, Parent, TaskFailedError
+from coord.client import (
+    Client,
+    CoordError,
+    DeadlineError,
+    FailedPreconditionError,
+    NotFoundError,
+    Parent,
+    TaskFailedError,
+    WorkflowFailedError,
+)
+from coord.client.tasks.retrying import retry_child
 from coord.common.tracing.baggage import with_baggage
 
 R = TypeVar("R")
+_Failure = TaskFailedError | WorkflowFailedError
 
 CHILDREN_LEVEL: Final = 8
 _ABANDONED: Final = "its parent has cancelled the call"
@@ -58,6 +71,7 @@ class ChildCall(Generic[R]):
         self._signalled = False  # and the outcome has not been read since
         self._result: bytes | None = None
         self._failure: Exception | None = None  # for the next `result`
+        self._is_refused = False  # the cluster has said in this run that no retry is due
         self._settling = asyncio.Lock()  # one signal ends one wait
 
     async def start(self, origin: Origin) -> None:
@@ -102,6 +116,7 @@ class ChildCall(Generic[R]):
                     self._result = await self._step("outcome", self._outcome)
                 except FAILURES as failure:
                     self._failure = failure
+                    self._run.child_retries[self.ids[0]] = partial(self._retry_escaped, failure)
                 except NotFoundError:
                     if not self._is_of_source(self.ids[0]):
                         raise
@@ -274,9 +289,37 @@ class ChildCall(Generic[R]):
                 return result
             if failure is not None and not await self._revived(failure):
                 failures.append(failure)
-        if len(failures) == len(self.ids):
-            raise failures[0]
-        return None
+        if len(failures) < len(self.ids):
+            return None
+        handled = self.ids[0] in self._run.handled_children
+        if await self._retried(failures[0], handled=handled):
+            return None
+        self._is_refused = not handled
+        raise failures[0]
+
+    async def _retry_escaped(self, failure: _Failure) -> bool:
+        return not self._is_refused and await self._retried(failure, handled=False)
+
+    async def _retried(self, failure: _Failure, *, handled: bool) -> bool:
+        """Report a failure to the cluster, which retries the child if this task was retried since.
+        Return whether it runs again. Of two hedged copies, one is enough."""
+        run, child_id = self._run, self.ids[0]
+        is_offline = run.services.hold is not None
+        if run.held.claim.feature_level < RETRY_CHILD_LEVEL or is_offline:
+            return False
+        # An earlier attempt may have cancelled it on its way out, as `TaskGroup` does.
+        reasons = (_ABANDONED, f"its parent {run.held.claim.task_id} was cancelled")
+        cancelled = not self._calls["cancel"] and (
+            any(reason in failure.last_error for reason in reasons)
+            or (Kind.STEP, f"child {child_id} cancel 1") in run.history.outcomes
+        )
+        try:
+            return await retry_child(
+                self._client._core, run.held.key, child_id, handled=handled, cancelled=cancelled
+            )
+        except FailedPreconditionError as error:
+            run.warn_once(f"retry {child_id}", f"child {child_id} cannot be retried: {error}")
+            return False
 
     async def _revived(self, failure: Exception) -> bool:
         """Retry a task that was cancelled only because an earlier attempt of this parent no longer

@@ -1,7 +1,8 @@
 """The retry of a failed run, together with the children that made it fail.
 
-A dead child stays dead when its parent is retried, so the parent alone would fail again. Children
-whose failure the parent has handled must not run again, so only errors are followed."""
+Below feature level 10, a dead child stays dead when its parent is retried, so the parent alone
+would fail again. Children whose failure the parent has handled must not run again, so only errors
+are followed."""
 
 from __future__ import annotations
 
@@ -12,6 +13,7 @@ from typing import Final
 
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.watching import Ref
+from agentnode.replay.failed_children import RETRY_CHILD_LEVEL
 from coord.client import (
     Client,
     FailedPreconditionError,
@@ -19,6 +21,7 @@ from coord.client import (
     PermissionDeniedError,
     Task,
     TaskState,
+    UnimplementedError,
     WorkflowState,
 )
 
@@ -66,6 +69,8 @@ class Retrier:
         return revision <= self._failed_at
 
     async def _children(self, parent: Task) -> bool:
+        if not parent.relatives.child_count or await self._is_left_to_worker():
+            return False
         retried = False
         for one in parent.relatives.children:
             if one.is_workflow and f"workflow {one.id} " in parent.last_error:
@@ -77,6 +82,12 @@ class Retrier:
                     retried = True
                     await self._siblings(child)
         return retried
+
+    async def _is_left_to_worker(self) -> bool:
+        """Return whether the worker of a retried parent retries its children."""
+        with suppress(PermissionDeniedError, UnimplementedError):
+            return (await self._client.cluster.level()).level >= RETRY_CHILD_LEVEL
+        return False
 
     async def _siblings(self, child: Task) -> None:
         """Retry the rest of a fan-out, which would otherwise fail the parent one at a time."""

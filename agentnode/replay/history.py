@@ -30,7 +30,7 @@ CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribu
 GENERATED_KEY: Final = f"generated defaults{HINT_MARK}generated;"
 PATCH_HINT: Final = "patched;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
-_DROP: Final = f"failures dropped{HINT_MARK}drop;"
+DROP_KEY: Final = f"failures dropped{HINT_MARK}drop;"
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
 _INHERITED: Final = f" result{HINT_MARK}inherited;"  # likewise
 _OUTCOMES: Final = {
@@ -75,7 +75,7 @@ def drop_entry(keys: Iterable[str], *, attempt_failed: bool, token: int) -> tupl
     has failed, it also drops those after the last success."""
     listed = [failure_id(key) for key in keys]
     content = json.dumps({"attempt_failed": attempt_failed, "failures": listed})
-    return f"{_DROP}{token};{digest(content)}", content.encode()
+    return f"{DROP_KEY}{token};{digest(content)}", content.encode()
 
 
 def _effects_with_notes(entries: Sequence[JournalEntry]) -> set[str]:
@@ -166,7 +166,7 @@ class History:
             self.notes.append(entry)
         elif entry.hint == PATCH_HINT:
             self.patches[entry.key] = json.loads(entry.outcome)
-        elif key.startswith(_DROP):
+        elif key.startswith(DROP_KEY):
             self._drop(entry.number, **json.loads(entry.outcome))
         elif state in _OUTCOMES and not key.startswith((UNOBSERVED_KEY, KEY_READ, CONTEXT_READ)):
             found = self.addresses[key] = address_in(key)

@@ -42,6 +42,13 @@ from agentnode.replay.changes.guard import Guard
 from agentnode.replay.changes.parking import Change
 from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
 from agentnode.replay.effects import Effects
+from agentnode.replay.failed_children import (
+    RETRY_CHILD_LEVEL,
+    causes_of,
+    child_in,
+    handled_children,
+    is_own_call,
+)
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
@@ -61,6 +68,7 @@ from coord.client.journal_types import JournalCall, is_discarded, split_key
 from coord.common import clock
 
 _NO_HINTS: Final = Hints()
+_CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 
 Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
 """Makes one request for a command, and returns the entry that it has written. None means that it
@@ -107,6 +115,9 @@ class Run:
         self.mistakes: list[Exception] = []  # after one of these, no call may start
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
+        # ---- see `agentnode.replay.failed_children`; both are by the IDs of children
+        self.handled_children: set[str] = set()
+        self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}  # in case one escapes
         # ---- for the detection of changed code
         source = source if held.claim.feature_level >= WAITS_LEVEL else ""
         self.marker = Marker(source, held.claim.checkpoint, describer, self.branches)
@@ -157,6 +168,8 @@ class Run:
             await self.output.load(segments)
             entries = [entry for entry in entries if not is_output(entry)]
         self.history.load(entries)
+        if self.history.failures or self.history.last_failed_attempt:
+            self.handled_children = handled_children(entries)
         await self._drop_failures_of_ended_attempt()
         if self.source and self.history.has_calls(self.held.claim.handover):
             self.guard = Guard(self, entries)
@@ -242,7 +255,10 @@ class Run:
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
             is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
             if (self.history.failures or (self.has_acted and self.source)) and is_retried:
-                await self._drop_failures()
+                is_dropped = await self._drop_failures()
+                if is_dropped and has_failed and await self._retry_escaped_children():
+                    self.held.has_failed = False
+                    return _CHILD_RUNS_AGAIN
             return outcome
         finally:
             if self.output is not None:
@@ -251,13 +267,39 @@ class Run:
                     self.warn_once("output", DROPPED_OUTPUT)
             self.branches.close()
             self._raised.clear()
+            self.child_retries.clear()
             self._escaped = None
             self._unwind = lambda: None  # the handler's task refers back to this run
 
-    async def _drop_failures(self) -> None:
+    async def _drop_failures(self) -> bool:
         keys = [] if self._escaped is None else self._failures_in(self._escaped)
         with contextlib.suppress(Exception):  # the failure of the attempt must still be reported
+            keys += [key for key in await self._unhandled_children() if key not in keys]
+        with contextlib.suppress(Exception):
             await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
+            return True
+        return False
+
+    async def _unhandled_children(self) -> list[str]:
+        """Return the keys of the failures of children after which the handler has made no call. A
+        `gather` raises only the first of them, but a retry needs them all to run again."""
+        failed = self.history.failures.items()
+        at = {key: one.failure.position for key, one in failed if one.failure and child_in(key)}
+        if not at or self.held.claim.feature_level < RETRY_CHILD_LEVEL:
+            return []
+        later = await self.journal.entries_after(min(at.values()))
+        last_call = max((one.number for one in later if is_own_call(one)), default=0)
+        return [key for key, position in at.items() if position > last_call]
+
+    async def _retry_escaped_children(self) -> bool:
+        """Return whether the handler has failed because of a child that runs again after all."""
+        raised = (self._raised.get(id(one)) for one in causes_of(self._escaped, self._raised))
+        retried = False
+        for child in [child_in(one.key) for one in raised if one is not None]:
+            if retry := self.child_retries.pop(child, None):
+                with contextlib.suppress(Exception):
+                    retried |= await retry()
+        return retried
 
     def _failures_in(self, error: BaseException) -> list[str]:
         """Return the keys of the recorded failures that an exception stems from."""

@@ -132,7 +132,7 @@ class RegistryRunner:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
         outcome = await run_handler(handler, _new_run(handler, held, services))
-        if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL:
+        if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)
             return Unhandled(outcome.reason, code, outcome.changed)
         return outcome

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
@@ -34,6 +35,12 @@ RESOLVED_KEY: Final = f"resolved{HINT_MARK}resolved;"
 
 CHANGED_REASON: Final = "the replay differs from the journal: "
 """Begins the reason with which a worker parks such a run: see `coord.v1.ReleaseItem`."""
+
+SKIPPED_DECISION: Final = "--keep never skips a decision"
+"""Appears in the reason if the new code leaves out a recorded approval or wait."""
+
+CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
+"""Matches the keys of the calls with which a handler submits, awaits or cancels a child."""
 
 JOURNAL_FORMAT: Final = 3
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
@@ -181,7 +188,8 @@ class RunChange(NamedTuple):
 
     With `rerun`, the steps and waits in `discards` run again, and unread `signals` of these names
     are discarded. `passes` are the effects, messages and children after the change: they are not
-    undone, and a call whose arguments now differ can happen a second time.
+    undone, and a call whose arguments now differ can happen a second time. `rejections` are the
+    negative decisions on the approvals that a rerun discards.
     """
 
     task_id: str
@@ -192,6 +200,7 @@ class RunChange(NamedTuple):
     discards: tuple[JournalEntry, ...]
     signals: tuple[str, ...]
     passes: tuple[JournalEntry, ...]
+    rejections: tuple[JournalEntry, ...] = ()
 
 
 def summary_of(failure: Mapping[str, Any]) -> str:

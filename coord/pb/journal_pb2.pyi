@@ -178,7 +178,7 @@ class ForkTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
 
 class ResolveTaskRequest(_message.Message):
-    __slots__ = ("header", "task_id", "note", "rerun", "discard", "signals", "foreseen", "journal_length", "restart_token")
+    __slots__ = ("header", "task_id", "note", "rerun", "discard", "signals", "foreseen", "journal_length", "restart_token", "ended_revision")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     NOTE_FIELD_NUMBER: _ClassVar[int]
@@ -188,6 +188,7 @@ class ResolveTaskRequest(_message.Message):
     FORESEEN_FIELD_NUMBER: _ClassVar[int]
     JOURNAL_LENGTH_FIELD_NUMBER: _ClassVar[int]
     RESTART_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ENDED_REVISION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     note: int
@@ -197,13 +198,38 @@ class ResolveTaskRequest(_message.Message):
     foreseen: str
     journal_length: int
     restart_token: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: bool = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ..., foreseen: _Optional[str] = ..., journal_length: _Optional[int] = ..., restart_token: _Optional[int] = ...) -> None: ...
+    ended_revision: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: bool = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ..., foreseen: _Optional[str] = ..., journal_length: _Optional[int] = ..., restart_token: _Optional[int] = ..., ended_revision: _Optional[int] = ...) -> None: ...
 
 class ResolveTaskResponse(_message.Message):
     __slots__ = ("header",)
     HEADER_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class RetryChildRequest(_message.Message):
+    __slots__ = ("header", "task_id", "fencing_token", "child_id", "handled", "cancelled")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    CHILD_ID_FIELD_NUMBER: _ClassVar[int]
+    HANDLED_FIELD_NUMBER: _ClassVar[int]
+    CANCELLED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    fencing_token: int
+    child_id: str
+    handled: bool
+    cancelled: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., child_id: _Optional[str] = ..., handled: bool = ..., cancelled: bool = ...) -> None: ...
+
+class RetryChildResponse(_message.Message):
+    __slots__ = ("header", "retried")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    retried: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., retried: bool = ...) -> None: ...
 
 class Handover(_message.Message):
     __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms")

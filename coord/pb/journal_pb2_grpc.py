@@ -55,6 +55,11 @@ class JournalStub(object):
                 request_serializer=coord_dot_v1_dot_journal__pb2.ResolveTaskRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_journal__pb2.ResolveTaskResponse.FromString,
                 _registered_method=True)
+        self.RetryChild = channel.unary_unary(
+                '/coord.v1.Journal/RetryChild',
+                request_serializer=coord_dot_v1_dot_journal__pb2.RetryChildRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_journal__pb2.RetryChildResponse.FromString,
+                _registered_method=True)
 
 
 class JournalServicer(object):
@@ -85,7 +90,15 @@ class JournalServicer(object):
 
     def Resolve(self, request, context):
         """Continues a task that is parked because its replay differs from its journal, or decides in
-        advance for a task that new code would park.
+        advance for a task that new code would park. Also retries a failed task from one of its steps.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RetryChild(self, request, context):
+        """Reports that a task which the caller holds has seen a called child fail. The child is retried
+        if the task, or a task that has called it, was retried after that failure.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -113,6 +126,11 @@ def add_JournalServicer_to_server(servicer, server):
                     servicer.Resolve,
                     request_deserializer=coord_dot_v1_dot_journal__pb2.ResolveTaskRequest.FromString,
                     response_serializer=coord_dot_v1_dot_journal__pb2.ResolveTaskResponse.SerializeToString,
+            ),
+            'RetryChild': grpc.unary_unary_rpc_method_handler(
+                    servicer.RetryChild,
+                    request_deserializer=coord_dot_v1_dot_journal__pb2.RetryChildRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_journal__pb2.RetryChildResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -224,6 +242,33 @@ class Journal(object):
             '/coord.v1.Journal/Resolve',
             coord_dot_v1_dot_journal__pb2.ResolveTaskRequest.SerializeToString,
             coord_dot_v1_dot_journal__pb2.ResolveTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RetryChild(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Journal/RetryChild',
+            coord_dot_v1_dot_journal__pb2.RetryChildRequest.SerializeToString,
+            coord_dot_v1_dot_journal__pb2.RetryChildResponse.FromString,
             options,
             channel_credentials,
             insecure,

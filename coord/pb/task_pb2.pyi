@@ -599,7 +599,7 @@ class ListTasksRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: bool = ..., accept_pointers: bool = ..., search: _Optional[_Union[TaskSearch, _Mapping]] = ..., with_claim: bool = ...) -> None: ...
 
 class TaskSearch(_message.Message):
-    __slots__ = ("type", "labels", "error", "since_unix_ms", "parked")
+    __slots__ = ("type", "labels", "error", "since_unix_ms", "parked", "tried")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -612,12 +612,14 @@ class TaskSearch(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     PARKED_FIELD_NUMBER: _ClassVar[int]
+    TRIED_FIELD_NUMBER: _ClassVar[int]
     type: str
     labels: _containers.ScalarMap[str, str]
     error: str
     since_unix_ms: int
     parked: bool
-    def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: bool = ...) -> None: ...
+    tried: bool
+    def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: bool = ..., tried: bool = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "more", "next_task_id")

@@ -86,6 +86,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Journal/Resolve": ("operator", {"task_id": "t1", "note": 1}),
     "coord.v1.Output/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Journal/Read": ("reader", {"task_id": "t1"}),
+    "coord.v1.Journal/RetryChild": ("worker", {**TASK, "child_id": "t2"}),
     "coord.v1.Waits/Suspend": ("worker", {**TASK, "key": "k", "timeout_ms": 10}),
     "coord.v1.Waits/RequestApproval": ("worker", {"call": {**TASK, "key": "k"}, "name": "n"}),
     "coord.v1.Waits/WithdrawApproval": ("worker", {"call": {**TASK, "key": "k"}}),

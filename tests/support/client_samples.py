@@ -248,6 +248,16 @@ async def _(face: Face, _: Cluster) -> None:
     assert await face.call("tasks.retry", task_id) is TaskState.READY
 
 
+@sample("tasks.preview_retry")
+async def _(face: Face, _: Cluster) -> None:
+    task = await face.claimed()
+    await face.call("journal.record", task, "ask", b"1")
+    await face.call("tasks.cancel", task.task_id)
+    change = await face.call("tasks.preview_retry", task.task_id, 1)
+    assert [one.key for one in change.discards] == ["ask"]
+    assert await face.call("tasks.retry", task.task_id, from_entry=change) is TaskState.READY
+
+
 @sample("tasks.preview_resolve")
 @sample("tasks.resolve")
 async def _(face: Face, _: Cluster) -> None:

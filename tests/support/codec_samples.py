@@ -23,6 +23,7 @@ from coord.core.boards.commands import WriteBoard
 from coord.core.boards.watches import WatchBoard
 from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cache.domain import ClearCache
+from coord.core.children.retrying import RetryChild
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.erasure.commands import Erase
@@ -756,6 +757,17 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         ),
         ResolveTask("t1", 3, True, (1, 2), ("go",)),
     ),
+    K.RETRY_CHILD: (
+        journal_pb2.RetryChildRequest(
+            header=HEADER,
+            task_id="t1",
+            fencing_token=2,
+            child_id="t3",
+            handled=True,
+            cancelled=True,
+        ),
+        RetryChild("t1", 2, "t3", True, True),
+    ),
     K.SEAL_JOURNALS: (
         journal_pb2.SealJournalsRequest(header=HEADER, serials=[1, 2]),
         SealJournals((1, 2)),
@@ -1465,6 +1477,9 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     foreseen: Any = {"task_id": "t1", "foreseen": "{}", "journal_length": 2, "restart_token": 3}
     keep = journal_pb2.ResolveTaskRequest(header=HEADER, **foreseen)
     first += [(K.RESOLVE_TASK, keep, ResolveTask(note=0, **foreseen))]
+    ended: Any = {"task_id": "t1", "foreseen": "{}", "rerun": True, "ended_revision": 4}
+    retry = journal_pb2.ResolveTaskRequest(header=HEADER, **ended)
+    first += [(K.RESOLVE_TASK, retry, ResolveTask(note=0, **ended))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

@@ -221,6 +221,7 @@ def holder_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Journal/Write", {"items": [{**held, "key": "pay", "state": not_done}]}),
         ("Waits/RequestApproval", {"call": {**held, "key": "a"}, "name": "n"}),
         ("Waits/WithdrawApproval", {"call": {**held, "key": "a"}}),
+        ("Journal/RetryChild", {**held, "child_id": k.parked}),
         ("Waits/Suspend", {**held, "key": "k", "timeout_ms": 10_000}),
         ("Scheduling/TakeLimit", {**held, "name": "money", "use": 2, "cost": 1}),
         ("Scheduling/TakeLimit", {**held, "name": "money", "use": 1, "cost": 1}),

@@ -19,6 +19,7 @@ from agentnode.replay.changes.verifier import Role
 from agentnode.replay.history import History
 from agentnode.replay.marks import marks_in
 from agentnode.replay.slots import Address, Note
+from coord.client.journal_types import SKIPPED_DECISION
 
 # The calls that follow up on a child, a request or a message, none of which a rerun undoes.
 _FOLLOW_UP: Final = re.compile(
@@ -26,7 +27,7 @@ _FOLLOW_UP: Final = re.compile(
 )
 _UNKNOWN: Final = "whose outcome is unknown. Check whether it has happened before you use --rerun"
 _NO_KEEP: Final = (
-    "--keep never skips a decision, and --rerun would discard it, even a rejection. Roll back, or"
+    f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection. Roll back, or"
     " guard the change with ctx.patched"
 )
 _READ_IN_A_STEP: Final = (

@@ -189,8 +189,10 @@ class Past:
                 else:
                     self.keeps.clear()
                     self._waited_at = 0
-                    self.off_path.update(note.get("passed", ()))
-                    self.inserted.update(note.get("passed", ()))
+                    numbers = set(note.get("passes", ()))  # a client knows only these
+                    named = [call for one, call, *_ in self.calls if one.number in numbers]
+                    self.off_path.update(note.get("passed", named))
+                    self.inserted.update(note.get("passed", named))
 
     def _read_commitments(self) -> None:
         history = self._history

@@ -17,6 +17,7 @@ from coord.client.tasks.parked import (
     change_json,
     errors_json,
     for_each,
+    objection,
     parked_tasks,
     preview_lines,
 )
@@ -85,7 +86,7 @@ async def resolve(
     bulk.check_period(where)
     async with cli.client() as client:
         with progress_bar("reading journals", None):
-            changes, excluded = await _preview(client, task_ids or (), where)
+            changes, excluded = await _preview(client, task_ids or (), where, rerun)
     if not cli.out.is_json:
         _show(cli, changes, excluded, rerun)
     failed: dict[str, CoordError] = {}
@@ -98,12 +99,20 @@ async def resolve(
 
 
 async def _preview(
-    client: Client, task_ids: Sequence[str], where: TaskFilter
+    client: Client, task_ids: Sequence[str], where: TaskFilter, rerun: bool
 ) -> tuple[list[RunChange], dict[str, CoordError]]:
     """Return the changes, and the matching tasks that cannot be resolved. If such a task was named,
     raise its error."""
-    selected = task_ids or [one.task_id async for one in parked_tasks(client, where)][::-1]
-    changes, excluded = await for_each(selected, client.tasks.preview_resolve)
+
+    async def preview(task_id: str) -> RunChange:
+        change = await client.tasks.preview_resolve(task_id)
+        if error := objection(change, rerun=rerun, is_named=bool(task_ids)):
+            raise error
+        return change
+
+    matches = parked_tasks(client, where, tried=True)
+    selected = task_ids or [one.task_id async for one in matches][::-1]
+    changes, excluded = await for_each(selected, preview)
     if task_ids and excluded:
         raise next(iter(excluded.values()))
     return changes, excluded

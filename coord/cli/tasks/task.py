@@ -20,6 +20,7 @@ from coord.cli.tasks.follow import follow
 from coord.cli.tasks.journal import journal
 from coord.cli.tasks.priority import SignedCommand, set_priority
 from coord.cli.tasks.resolve import parked, resolve
+from coord.cli.tasks.retry import retry
 from coord.cli.tasks.submit import submit
 from coord.cli.tasks.task_types import types
 from coord.cli.tasks.views import (
@@ -27,7 +28,6 @@ from coord.cli.tasks.views import (
     STATES,
     explanation_facts,
     explanation_json,
-    state_name,
     task_facts,
     task_json,
     task_row,
@@ -195,16 +195,7 @@ async def signal(
         cli.out.line(f"{task_id} {'resumes' if woken else 'has the signal'}")
 
 
-@remote(app, "retry")
-async def retry(cli: Remote, task_id: TaskId) -> None:
-    """Requeue a dead or cancelled task with fresh attempts."""
-    async with cli.client() as client:
-        state = await client.tasks.retry(task_id)
-    report_state(cli, task_id, state_name(state))
-    if state is TaskState.CANCELLED:
-        note("its mailbox agent has continued without it, and now gets its remaining dead letters")
-    elif state is TaskState.DEAD:
-        note("its mailbox agent would repeat its effects: see `coord mailbox dead-letters`")
+remote(app, "retry")(retry)
 
 
 @remote(app, "fork")

@@ -127,6 +127,86 @@ class Tasks:
             )
         )
 
+    def retry(
+        self,
+        task_id: str,
+        *,
+        from_entry: int | RunChange | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> TaskState:
+        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. The
+        failed children that it still needs are retried too, and nothing that succeeded is repeated.
+        If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
+        its dead letters are delivered again.
+
+        `from_entry` is the number of a step in the task's journal, or the result of
+        `preview_retry`. That step and what depends on it are discarded first, and the failed tasks
+        and workflows that have called this task are retried as well. This requires the permission
+        to manage the task's queue. A number is refused with FailedPreconditionError if approvals,
+        signals, effects or children follow the step."""
+        return self._loop.run(
+            self._inner.retry(task_id, from_entry=from_entry, timeout_ms=timeout_ms)
+        )
+
+    def preview_retry(
+        self, task_id: str, from_entry: int, *, timeout_ms: Duration | None = None
+    ) -> RunChange:
+        """Return what `retry` would discard and pass from this journal entry on, without changing
+        the task. Raises FailedPreconditionError unless the task is dead or cancelled, and
+        InvalidArgumentError if the entry is not a step that can run again."""
+        return self._loop.run(self._inner.preview_retry(task_id, from_entry, timeout_ms=timeout_ms))
+
+    def fork(
+        self,
+        task_id: str,
+        *,
+        after: int,
+        payload: bytes | None = None,
+        idempotency_key: str = "",
+        timeout_ms: Duration | None = None,
+    ) -> SubmittedTask:
+        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
+        side effects are not repeated. The source task can be in any state and is not changed.
+        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
+        to a workflow or its journal has fewer entries."""
+        return self._loop.run(
+            self._inner.fork(
+                task_id,
+                after=after,
+                payload=payload,
+                idempotency_key=idempotency_key,
+                timeout_ms=timeout_ms,
+            )
+        )
+
+    def preview_resolve(self, task_id: str, *, timeout_ms: Duration | None = None) -> RunChange:
+        """Return what `resolve` would do with a task, without changing it. Raises
+        FailedPreconditionError if the task is not parked, or is parked for its payload."""
+        return self._loop.run(self._inner.preview_resolve(task_id, timeout_ms=timeout_ms))
+
+    def resolve(
+        self,
+        task: str | RunChange,
+        *,
+        keep: bool = False,
+        rerun: bool = False,
+        timeout_ms: Duration | None = None,
+    ) -> RunChange:
+        """Continue a task that is parked because its code or configuration has changed. With
+        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
+        from the change onward are discarded, so the handler repeats them and asks for approval
+        again. This requires the permission to manage the task's queue.
+
+        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
+        the task is not parked, is parked for its payload, or no longer matches the preview."""
+        return self._loop.run(
+            self._inner.resolve(task, keep=keep, rerun=rerun, timeout_ms=timeout_ms)
+        )
+
+    def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: Duration | None = None) -> int:
+        """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
+        return self._loop.run(self._inner.redrive(queue, limit, timeout_ms=timeout_ms))
+
     def heartbeat(
         self, items: Sequence[HeartbeatItem], *, timeout_ms: Duration | None = None
     ) -> builtins.list[ItemResult]:
@@ -501,63 +581,6 @@ class Tasks:
         """Cancel a task and return its state. If a worker holds the task, its fencing token becomes
         stale."""
         return self._loop.run(self._inner.cancel(task_id, reason, timeout_ms=timeout_ms))
-
-    def retry(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
-        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. If
-        it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and its
-        dead letters are delivered again."""
-        return self._loop.run(self._inner.retry(task_id, timeout_ms=timeout_ms))
-
-    def fork(
-        self,
-        task_id: str,
-        *,
-        after: int,
-        payload: bytes | None = None,
-        idempotency_key: str = "",
-        timeout_ms: Duration | None = None,
-    ) -> SubmittedTask:
-        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
-        side effects are not repeated. The source task can be in any state and is not changed.
-        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
-        to a workflow or its journal has fewer entries."""
-        return self._loop.run(
-            self._inner.fork(
-                task_id,
-                after=after,
-                payload=payload,
-                idempotency_key=idempotency_key,
-                timeout_ms=timeout_ms,
-            )
-        )
-
-    def preview_resolve(self, task_id: str, *, timeout_ms: Duration | None = None) -> RunChange:
-        """Return what `resolve` would do with a task, without changing it. Raises
-        FailedPreconditionError if the task is not parked, or is parked for its payload."""
-        return self._loop.run(self._inner.preview_resolve(task_id, timeout_ms=timeout_ms))
-
-    def resolve(
-        self,
-        task: str | RunChange,
-        *,
-        keep: bool = False,
-        rerun: bool = False,
-        timeout_ms: Duration | None = None,
-    ) -> RunChange:
-        """Continue a task that is parked because its code or configuration has changed. With
-        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
-        from the change onward are discarded, so the handler repeats them and asks for approval
-        again. This requires the permission to manage the task's queue.
-
-        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
-        the task is not parked, is parked for its payload, or no longer matches the preview."""
-        return self._loop.run(
-            self._inner.resolve(task, keep=keep, rerun=rerun, timeout_ms=timeout_ms)
-        )
-
-    def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: Duration | None = None) -> int:
-        """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
-        return self._loop.run(self._inner.redrive(queue, limit, timeout_ms=timeout_ms))
 
     def signal(
         self,

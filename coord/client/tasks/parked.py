@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, TypeVar
@@ -11,14 +12,20 @@ from coord.client import (
     Client,
     ConcurrencyStrategy,
     CoordError,
+    FailedPreconditionError,
     JournalEntry,
     RunChange,
     Task,
     TaskFilter,
     TaskState,
 )
+from coord.client.journal_types import SKIPPED_DECISION
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.client.tasks.convert import task_from
+from coord.client.tasks.tasks import LIST_TASKS
+from coord.client.transport.errors import UnimplementedError
+from coord.pb import task_pb2 as pb
 
 T = TypeVar("T")
 
@@ -30,25 +37,37 @@ _ORDERED: Final = (ConcurrencyStrategy.ORDERED, ConcurrencyStrategy.ORDERED_BLOC
 _UNCLAIMED: Final = (TaskState.READY, TaskState.SCHEDULED, TaskState.SUSPENDED)
 
 
-async def parked_tasks(client: Client, where: TaskFilter) -> AsyncGenerator[Task]:
-    """Yield the parked tasks that match a filter, newest first."""
-    before = ""
-    while True:
-        page = await client.tasks.search(
-            where.queue,
-            where.states or _UNCLAIMED,
+async def parked_tasks(
+    client: Client, where: TaskFilter, *, tried: bool = False
+) -> AsyncGenerator[Task]:
+    """Yield the parked tasks that match a filter, newest first. With `tried`, include those that a
+    worker has claimed since, and may be about to park again."""
+    states = where.states or (*_UNCLAIMED, *[TaskState.CLAIMED] * tried)
+    request = pb.ListTasksRequest(
+        queue=where.queue,
+        states=[pb.TaskState.Name(one) for one in states],
+        limit=500,
+        omit_payload=True,
+        search=pb.TaskSearch(
             type=where.type,
             labels=where.labels,
             since_unix_ms=where.since_unix_ms,
             parked=True,
-            limit=500,
-            before=before,
-        )
-        for task in page.tasks:
+            tried=tried,
+        ),
+    )
+    while True:
+        reply = await client._core.read(LIST_TASKS, request, None)
+        tasks = [task_from(one) for one in reply.tasks]
+        is_filtered = all(one.parked or one.state is TaskState.CLAIMED for one in tasks)
+        if not is_filtered or not reply.HasField("next_task_id"):
+            raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
+        for task in tasks:
             if not where.until_unix_ms or task.submitted_unix_ms < where.until_unix_ms:
                 yield task
-        if not (before := page.next_before):
+        if not reply.next_task_id:
             return
+        request.after_task_id = reply.next_task_id
 
 
 def blocked_by(task: Task) -> str:
@@ -85,17 +104,38 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
     """Return what a decision does to a run, in one line for each entry or signal."""
     if rerun:
         lines = [_discarding(one) for one in change.discards]
+        lines += [
+            f"discard the rejection by {json.loads(one.detail)['by'] or 'an unnamed user'}"
+            f" in entry {one.number}"
+            for one in change.rejections
+        ]
         lines += [f"discard unread signals named {name}" for name in change.signals]
         return lines + [
             f"pass {_named(one)}: it is not undone, and a changed call without a key can repeat it"
             for one in change.passes
         ] or ["run the new calls"]
+    if SKIPPED_DECISION in change.reason:
+        return ["the run parks again, because its code skips a recorded decision"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
     lines += [
         f"if a later call of that function has changed too, it gets the outcome of {_named(one)}"
         for one in change.later
     ]
     return lines or ["continue with the recorded outcomes"]
+
+
+def objection(change: RunChange, *, rerun: bool, is_named: bool) -> CoordError | None:
+    """Return why a decision must not be sent for a run whose code skips a recorded decision.
+    Keeping would achieve nothing. A rerun would go past a rejection, so a filter cannot ask for it.
+    """
+    if SKIPPED_DECISION not in change.reason or (rerun and (is_named or not change.rejections)):
+        return None
+    why = "--keep would park it again, because its code skips a recorded decision. Roll back, or"
+    why += " guard the change with ctx.patched"
+    if rerun:
+        why = "--rerun would let it continue although it was rejected. To allow that, name the task"
+    text, facts = f"task {change.task_id} cannot be resolved: {why}", {"task_id": change.task_id}
+    return FailedPreconditionError(text, "TASK_NOT_RESOLVABLE", metadata=facts)
 
 
 def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:
@@ -133,6 +173,7 @@ def change_json(change: RunChange) -> dict[str, Any]:
         "discards": [brief(one) for one in change.discards],
         "signals": list(change.signals),
         "passes": [brief(one) for one in change.passes],
+        "rejections": [brief(one) for one in change.rejections],
     }
 
 

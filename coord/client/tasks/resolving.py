@@ -20,6 +20,7 @@ from coord.client.journal_types import (
     RunChange,
     is_discarded,
 )
+from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import FailedPreconditionError, InvalidArgumentError
 from coord.client.transport.retry import Deadline
@@ -113,7 +114,14 @@ def change_in(
         discards=tuple(one for one in dropped if one.number not in kept),
         signals=tuple(name for name in fields["signals"] if not name.startswith(_DELIVERED_ONCE)),
         passes=tuple(at[number] for number in sorted({*fields["passes"], *kept})),
+        rejections=tuple(one for one in entries if one.signal in names and _is_rejection(one)),
     )
+
+
+def _is_rejection(entry: JournalEntry) -> bool:
+    is_signal = entry.state in {JournalState.SIGNAL, JournalState.SIGNAL_TAKEN}
+    is_decision = is_signal and entry.signal.startswith(APPROVAL_SIGNAL)
+    return is_decision and json.loads(entry.detail or "{}").get("approved") is False
 
 
 def _unresolvable(task_id: str, why: str) -> FailedPreconditionError:

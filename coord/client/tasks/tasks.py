@@ -15,13 +15,12 @@ from coord.client.blobs.large_values import has_pointers, still_there, whole_tas
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
-from coord.client.journal_types import RunChange
 from coord.client.name_lists import name_list
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.paging import Pager
 from coord.client.runs.levels import write_tasks
 from coord.client.task_spec import TaskOptions, TaskSpec
-from coord.client.tasks import loading, resolving
+from coord.client.tasks import loading
 from coord.client.tasks.approvals import TaskApprovals
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
@@ -40,6 +39,7 @@ from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
 from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.queues import TaskPriorities
+from coord.client.tasks.recovery import TaskRecovery
 from coord.client.tasks.tracing import Item, split_traces, traced_send, with_trace
 from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work
@@ -66,7 +66,7 @@ from coord.client.types import (
 )
 from coord.client.values import data_of
 from coord.common.tracing.active import active_tracer
-from coord.pb import common_pb2, journal_pb2, wait_pb2
+from coord.pb import common_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
 
@@ -76,8 +76,6 @@ SUBMIT = ClientMethod(
 )
 LIST_TASKS = ClientMethod(_SERVICE + "List", pb.ListTasksRequest, pb.ListTasksResponse, alone=True)
 CANCEL_TASK = ClientMethod(_SERVICE + "Cancel", pb.CancelTaskRequest, pb.CancelTaskResponse)
-RETRY_TASK = ClientMethod(_SERVICE + "Retry", pb.RetryTaskRequest, pb.RetryTaskResponse)
-REDRIVE = ClientMethod(_SERVICE + "Redrive", pb.RedriveRequest, pb.RedriveResponse)
 EXPLAIN = ClientMethod(_SERVICE + "Explain", pb.ExplainTaskRequest, pb.ExplainTaskResponse)
 SIGNAL = ClientMethod(
     "/coord.v1.Waits/Signal",
@@ -85,14 +83,11 @@ SIGNAL = ClientMethod(
     wait_pb2.SignalResponse,
     compressible=("", "value"),
 )
-FORK_TASK = ClientMethod(
-    "/coord.v1.Journal/Fork", journal_pb2.ForkTaskRequest, journal_pb2.ForkTaskResponse
-)
 
 _Submits = Batcher[Item, SubmittedTask]
 
 
-class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
+class Tasks(HeldTasks, TaskRecovery, TaskApprovals, TaskPriorities):
     """Submit, claim, complete and inspect tasks. Every method accepts `timeout_ms`, which defaults
     to the client's. Failures raise CoordError, which indicates whether the operation may have taken
     effect."""
@@ -433,85 +428,6 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
             return pb.CancelTaskRequest(header=header, task_id=task_id, reason=reason)
 
         return TaskState((await self._core.write(CANCEL_TASK, build, timeout_ms)).state)
-
-    async def retry(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
-        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state.
-        If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
-        its dead letters are delivered again."""
-
-        def build(header: common_pb2.RequestHeader) -> pb.RetryTaskRequest:
-            return pb.RetryTaskRequest(header=header, task_id=task_id)
-
-        return TaskState((await self._core.write(RETRY_TASK, build, timeout_ms)).state)
-
-    async def fork(
-        self,
-        task_id: str,
-        *,
-        after: int,
-        payload: bytes | None = None,
-        idempotency_key: str = "",
-        timeout_ms: Duration | None = None,
-    ) -> SubmittedTask:
-        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
-        side effects are not repeated. The source task can be in any state and is not changed.
-        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
-        to a workflow or its journal has fewer entries."""
-
-        async def send(trace: TraceContext | None) -> builtins.list[SubmittedTask]:
-            def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
-                return journal_pb2.ForkTaskRequest(
-                    header=header,
-                    task_id=task_id,
-                    after=after,
-                    payload=payload,
-                    idempotency_key=idempotency_key,
-                    trace=trace,
-                )
-
-            reply = await self._core.write(FORK_TASK, build, timeout_ms)
-            return [SubmittedTask(reply.task_id, reply.revision, reply.existed)]
-
-        return (await traced_send((), send))[0]
-
-    async def preview_resolve(
-        self, task_id: str, *, timeout_ms: Duration | None = None
-    ) -> RunChange:
-        """Return what `resolve` would do with a task, without changing it. Raises
-        FailedPreconditionError if the task is not parked, or is parked for its payload."""
-        return await resolving.preview(self._core, self.get, task_id, timeout_ms)
-
-    async def resolve(
-        self,
-        task: str | RunChange,
-        *,
-        keep: bool = False,
-        rerun: bool = False,
-        timeout_ms: Duration | None = None,
-    ) -> RunChange:
-        """Continue a task that is parked because its code or configuration has changed. With
-        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
-        from the change onward are discarded, so the handler repeats them and asks for approval
-        again. This requires the permission to manage the task's queue.
-
-        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
-        the task is not parked, is parked for its payload, or no longer matches the preview.
-        """
-        resolving.check_decision(keep, rerun)
-        if not isinstance(task, RunChange):
-            task = await self.preview_resolve(task, timeout_ms=timeout_ms)
-        await resolving.send_decision(self._core, self.get, task, rerun, timeout_ms)
-        return task
-
-    async def redrive(
-        self, queue: str, limit: int = 1_000, *, timeout_ms: Duration | None = None
-    ) -> int:
-        """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
-
-        def build(header: common_pb2.RequestHeader) -> pb.RedriveRequest:
-            return pb.RedriveRequest(header=header, queue=queue, limit=limit)
-
-        return (await self._core.write(REDRIVE, build, timeout_ms)).redriven
 
     async def signal(
         self,

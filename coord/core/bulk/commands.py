@@ -32,6 +32,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.priority import PRIORITY_LEVEL, set_priority
+from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.lifecycle.ending import cancel, forget
 from coord.core.tasks.lifecycle.readmitting import exclusive_run, readmit
 from coord.core.tasks.records import Task, serial_of
@@ -183,6 +184,7 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
             and is_covered(action, command.revision, task)
             and command.queue in {"", task.queue[1]}
             and not 0 < command.unchanged_since < task.mod_revision
+            and not _is_left_to_caller(tasks, command, task.serial, task.mod_revision)
         ):
             if task_exclusion(tasks, action, task, ctx.level, command.priority):
                 if action == Action.RETRY and (refused := _overlap(ctx, tasks, task)):
@@ -195,6 +197,13 @@ def _apply_to_tasks(ctx: Context, tables: BulkTables, command: BulkTasks) -> Bul
     if changed and action == Action.DELETE:
         ctx.next_revision()
     return BulkApplied(processed, changed, tuple(failures), ctx.revision)
+
+
+def _is_left_to_caller(
+    tables: TaskTables, command: BulkTasks | BulkWorkflows, serial: int, ended: int
+) -> bool:
+    is_retry = command.action == Action.RETRY
+    return is_retry and is_left_to_caller(tables, serial, ended, command.revision)
 
 
 def _overlap(ctx: Context, tables: TaskTables, task: Task) -> Rejected | None:
@@ -238,6 +247,7 @@ def _apply_to_workflows(ctx: Context, tables: BulkTables, command: BulkWorkflows
             and is_covered(action, command.revision, found)
             and command.name in {"", flows.stored(found).definition.name}
             and not workflow_exclusion(flows, action, found)
+            and not _is_left_to_caller(tables.tasks, command, found.serial, found.stopped)
         ):
             refused = _change_workflow(ctx, flows, found, command)
             if refused is None:

@@ -11,11 +11,18 @@ from typing import Final
 from coord.common.records import NamedTuple
 from coord.core.base.paging import Step
 from coord.core.base.request import Labels
-from coord.core.bulk.rules import is_covered, task_exclusion, workflow_exclusion
+from coord.core.bulk.rules import (
+    LEFT_TO_CALLER,
+    Action,
+    is_covered,
+    task_exclusion,
+    workflow_exclusion,
+)
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
+from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.queries import task_step
-from coord.core.tasks.records import serial_of
+from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.queries.reasons import whole_reason
 from coord.core.workflows.state.records import Facts
@@ -90,10 +97,27 @@ def _matches(step: Step, search: Search, matches: list[Match | None]) -> Step:
 
 
 def _match_task(state: State, search: Search, serial: int) -> Match | None:
-    task = state.tasks.get(serial)
-    if (
-        task is None
-        or task.queue[0] != search.namespace
+    task, tables = state.tasks.get(serial), state.task_tables
+    if task is None or not _fits(search, task):
+        return None
+
+    def exclusion(one: Task) -> str:
+        return task_exclusion(tables, search.action, one, state.level, search.priority)
+
+    def is_selected(one: Task) -> bool:
+        is_listed = not search.ids or one.task_id in search.ids
+        return is_listed and _fits(search, one) and not exclusion(one)
+
+    if search.action == Action.RETRY and is_left_to_caller(
+        tables, serial, task.mod_revision, search.revision, is_selected
+    ):
+        return Match(serial, task.task_id, LEFT_TO_CALLER)
+    return Match(serial, task.task_id, exclusion(task))
+
+
+def _fits(search: Search, task: Task) -> bool:
+    return not (
+        task.queue[0] != search.namespace
         or task.state not in search.states
         or not is_covered(search.action, search.revision, task)
         or (search.name and task.queue[1] != search.name)
@@ -101,12 +125,6 @@ def _match_task(state: State, search: Search, serial: int) -> Match | None:
         or (search.labels and not set(task.labels).issuperset(search.labels))
         or not search.includes_time(task.submitted_wall_ms)
         or (search.error and search.error not in error_text(task).casefold())
-    ):
-        return None
-    return Match(
-        serial,
-        task.task_id,
-        task_exclusion(state.task_tables, search.action, task, state.level, search.priority),
     )
 
 
@@ -126,4 +144,8 @@ def _match_workflow(state: State, search: Search, serial: int) -> Match | None:
         return None
     if search.error and search.error not in whole_reason(state, tables, one, one.why).casefold():
         return None
+    if search.action == Action.RETRY and is_left_to_caller(
+        tables.tasks, serial, one.stopped, search.revision
+    ):
+        return Match(serial, one.name[1], LEFT_TO_CALLER)
     return Match(serial, one.name[1], workflow_exclusion(tables, search.action, one))

@@ -58,6 +58,7 @@ _NOT_RETRIED: Final[Mapping[Reason, str]] = {
     Reason.SCHEDULE_BUSY: "would overlap another run of its schedule",
     Reason.TASK_FINISHED: "the losing copy of a hedged call",
 }
+LEFT_TO_CALLER: Final = "left to a retried parent, which retries the children that it needs"
 _IN_WORKFLOW: Final = "part of a workflow"
 _REPEATS: Final = "superseded in a mailbox whose agent would repeat its effects"
 _KEPT_FOR_PARENT: Final = "needed by a parent that has not completed"

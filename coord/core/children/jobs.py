@@ -1,9 +1,9 @@
 """The domain of parents and children: the tasks and workflows that handlers submit.
 
-It has no commands. It runs the jobs that follow from the end of a parent or a child: signals,
-cancellations and releases. Jobs run right after the request that caused them, within the expiry
-budget of the entry, and later entries do the rest. A job with many children goes to the back after
-each part, so it does not hold up the others."""
+It runs the jobs that follow from the end of a parent or a child: signals, cancellations and
+releases. Jobs run right after the request that caused them, within the expiry budget of the entry,
+and later entries do the rest. A job with many children goes to the back after each part, so it does
+not hold up the others."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Value
+from coord.core.children.retrying import RETRY_CHILD, ChildRetried
 from coord.core.children.state import ChildTables, check, make_tables, tables_size
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
@@ -150,6 +152,8 @@ def _jobs(tables: ChildTables) -> Sized:
 CHILDREN: Final = Domain(
     "children",
     tables=make_tables,
+    commands=(RETRY_CHILD,),
+    replies={174: ReplyKind(ChildRetried)},
     rebuild=_rebuild,
     check=check,
     size=tables_size,

@@ -32,7 +32,7 @@ class ChildTables:
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.family.links, self.family.jobs, self.family.unlinked]
+        return [self.family.links, self.family.jobs, self.family.unlinked, self.family.retries]
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
@@ -43,7 +43,8 @@ def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
 def tables_size(tables: ChildTables) -> int:
     """Return the bytes of all rows."""
     family = tables.family
-    return (family.links.size + family.jobs.size + family.unlinked.size) * _ROW_BYTES
+    rows = family.links.size + family.jobs.size + family.unlinked.size + family.retries.size
+    return rows * _ROW_BYTES
 
 
 def check(state: State) -> None:
@@ -55,6 +56,8 @@ def check(state: State) -> None:
     for serial in family.unlinked:
         is_unlinked = serial in state.tasks and serial not in family.links
         invariant(is_unlinked, "inherited labels go with their task", serial)
+    for serial in family.retries:
+        invariant(serial in state.tasks, "the record of a retry goes with its task", serial)
     by_parent: dict[int, list[int]] = {}
     for child, link in family.links.items():
         by_parent.setdefault(link.parent, []).append(child)

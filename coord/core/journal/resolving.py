@@ -7,6 +7,9 @@ guards the command against a decision about an outdated note.
 An operator who has replayed a run with new code can also keep its outcomes in advance. The command
 then carries the *foreseen* note, and adds it to the journal together with the decision.
 
+A dead or cancelled task is retried from one of its steps in the same way: the client writes the
+note, and the command adds it together with the decision to rerun.
+
 Discarded entries stay in place, because other entries refer to their numbers. A step or wait
 becomes a step under a key that no call has. A signal keeps its ID, so that a second delivery of an
 old approval cannot approve the new content."""
@@ -48,13 +51,16 @@ from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.commands.shared import MANAGES_TASK, task_id_in
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL
+from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
 from coord.core.tasks.mail import MAILBOX, REPLY
 from coord.core.tasks.parking import has_changed, parked_reason
 from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.states import CANCELLED, DEAD
 from coord.core.tasks.versioning import offer_again
 
 _FORESEEN_LEVEL: Final = 10
 _KEEP: Final = b'"keep"'
+_RERUN: Final = b'"rerun"'
 _PARKED_KEY: Final = "parked\x1fparked;"
 _RESOLVED_KEY: Final = "resolved\x1fresolved;"
 _STEP: Final = int(EntryState.STEP)
@@ -72,6 +78,7 @@ _TEXTS: Final = {
     "outdated": "a worker has parked it for another change since the preview; review it again",
     "finished": "it has finished since the preview",
     "moved": "it has restarted or was rerun since the preview; check it again",
+    "retried": "it was retried since the preview; check it again",
     "tried": "a worker is trying to continue it; check it again in a moment",
     "not_started": "it is a fork that has not started; resolve it once a worker has parked it",
 }
@@ -81,7 +88,8 @@ _TEXTS: Final = {
 class ResolveTask:
     """Let a parked run continue with its recorded outcomes or, with `rerun`, without the entries
     in `discard` and the `signals` that it has not observed. With `foreseen`, the run need not be
-    parked; `journal_length` and `restart_token` identify the journal that this note describes."""
+    parked; `journal_length` and `restart_token` identify the journal that this note describes. With
+    `ended_revision`, the task is dead or cancelled since that revision, and is retried."""
 
     task_id: str
     note: int
@@ -91,10 +99,12 @@ class ResolveTask:
     foreseen: str = ""
     journal_length: int = 0
     restart_token: int = 0
+    ended_revision: int = 0
 
 
 def _without_foreseen(command: ResolveTask) -> None:
     command.foreseen, command.journal_length, command.restart_token = "", 0, 0
+    command.ended_revision = 0
 
 
 def _is_foreseen(command: ResolveTask) -> bool:
@@ -105,8 +115,12 @@ def _validate_foreseen(command: ResolveTask) -> Rejected | None:
     if not command.foreseen:
         if command.journal_length or command.restart_token:
             return invalid("foreseen", "journal_length and restart_token require foreseen")
+        if command.ended_revision:
+            return invalid("foreseen", "ended_revision requires foreseen")
         return None
-    if command.note or command.rerun:
+    if command.ended_revision and not command.rerun:
+        return invalid("rerun", "ended_revision requires rerun")
+    if command.note or (command.rerun and not command.ended_revision):
         return invalid("foreseen", "foreseen cannot be combined with note or rerun")
     if not (command.foreseen.startswith("{") and command.foreseen.endswith("}")):
         return invalid("foreseen", "foreseen must be a JSON object")
@@ -114,6 +128,7 @@ def _validate_foreseen(command: ResolveTask) -> Rejected | None:
         check_utf8_size("foreseen", command.foreseen, LIMITS.max_payload_bytes)
         or check_range("journal_length", command.journal_length, 0, MAX_TOKEN)
         or check_range("restart_token", command.restart_token, 0, MAX_TOKEN)
+        or check_range("ended_revision", command.ended_revision, 0, MAX_TOKEN)
     )
 
 
@@ -147,22 +162,60 @@ def _resolve(ctx: Context, tables: JournalTables, command: ResolveTask) -> Rejec
     if task is None:
         return task_not_found(command.task_id)
     journal = tables.journals.get(task.serial) or Journal()
+    if command.ended_revision:
+        return _retry_from(ctx, tables, task, command)
     if command.foreseen:
         return _keep_in_advance(ctx, tables, task, journal, command)
     if why := _obstacle(task, journal, command.note):
         return _unresolvable(task, why)
-    for number in command.discard:
-        if not _is_discardable(tables.entries.get((task.serial, number))):
-            return invalid("discard", f"entry {number} is not a step or wait that can run again")
+    if refused := _check_discards(tables, task, command):
+        return refused
     task = tables.tasks.tasks.edit(task.serial)
     if command.rerun:
-        _discard(ctx, tables, task, tables.journals.edit(task.serial), command)
+        _discard(ctx, tables, task, command, command.note)
         task.wait = None
     # There is at most one decision for each note, so even a full journal takes it.
-    key, decision = f"{_RESOLVED_KEY}{command.note}", b'"rerun"' if command.rerun else _KEEP
+    key, decision = f"{_RESOLVED_KEY}{command.note}", _RERUN if command.rerun else _KEEP
     add_entry(ctx, tables, task, Entry(key, _STEP, decision, 0, 0, "", ctx.wall_ms))
     offer_again(ctx, tables.tasks, task)
     return Done(task.mod_revision)
+
+
+def _retry_from(
+    ctx: Context, tables: JournalTables, task: Task, command: ResolveTask
+) -> Rejected | Done:
+    """Discard entries of a finished task, and retry it. One that can only run again with its
+    workflow stays as it is, and the client resumes that."""
+    if task.state not in {DEAD, CANCELLED} or task.mod_revision != command.ended_revision:
+        return _unresolvable(task, "retried")
+    obstacle = check_readmission(tables.tasks, task, ctx.level)
+    if obstacle is not None and task.flow is None:
+        return obstacle
+    journal, note = tables.journals.get(task.serial) or Journal(), command.foreseen.encode()
+    number = journal.last + 1
+    key = f"{_PARKED_KEY}retry;{number}"
+    if not command.discard:
+        return invalid("discard", "ended_revision requires an entry to discard")
+    if task.token < task.serial:
+        return _unresolvable(task, "not_started")
+    refused = _check_discards(tables, task, command) or check_room(ctx, tables, task, key, note)
+    if refused is not None:
+        return refused
+    task = tables.tasks.tasks.edit(task.serial)
+    _discard(ctx, tables, task, command, number)
+    add_entry(ctx, tables, task, Entry(key, _STEP, note, task.token, 0, "", ctx.wall_ms))
+    decision = Entry(f"{_RESOLVED_KEY}{number}", _STEP, _RERUN, 0, 0, "", ctx.wall_ms)
+    add_entry(ctx, tables, task, decision)
+    if obstacle is None:
+        readmit(ctx, tables.tasks, task)
+    return Done(ctx.next_revision())
+
+
+def _check_discards(tables: JournalTables, task: Task, command: ResolveTask) -> Rejected | None:
+    for number in command.discard:
+        if not _is_discardable(tables.entries.get((task.serial, number))):
+            return invalid("discard", f"entry {number} is not a step or wait that can run again")
+    return None
 
 
 def _unresolvable(task: Task, why: str) -> Rejected:
@@ -237,10 +290,11 @@ def _is_discardable(entry: Entry | None) -> bool:
 
 
 def _discard(
-    ctx: Context, tables: JournalTables, task: Task, journal: Journal, command: ResolveTask
+    ctx: Context, tables: JournalTables, task: Task, command: ResolveTask, note: int
 ) -> None:
     """Discard the entries, each wait together with the signal that it took: forks and restarts
     pair the two by their order."""
+    journal = tables.journals.edit(task.serial)
     numbers, names = set(command.discard), set(command.signals)
     taken: dict[str, deque[int]] = {}
     for number in range(1, journal.last + 1):
@@ -251,7 +305,7 @@ def _discard(
             numbers.add(number)
         elif entry.state == _WAITED:
             signal = [taken[entry.signal].popleft()] if taken.get(entry.signal) else []
-            if number in numbers or (number > command.note and entry.signal in names):
+            if number in numbers or (number > note and entry.signal in names):
                 numbers.update([number, *signal])
     # An approval is decided only once, so a request that stays keeps its decision.
     requests = journal.approvals or {}

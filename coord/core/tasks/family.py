@@ -43,6 +43,7 @@ class Link:
     kept: bool = True
     winner: int = 0  # this task or its other copy: see `coord.core.tasks.lifecycle.hedges`
     inherited: tuple[str, ...] = ()  # the labels that a task has from its parent
+    observed: bool = False  # the parent has seen it fail; from level 10 on
 
 
 class JobKind(IntEnum):
@@ -67,7 +68,7 @@ class FamilyJob(NamedTuple):
 class Family:
     """The links, and the jobs that are still to be done."""
 
-    __slots__ = ("children", "jobs", "links", "unlinked")
+    __slots__ = ("children", "jobs", "links", "retries", "unlinked")
 
     def __init__(self) -> None:
         self.links: Table[int, Link] = Table("children", _encode_link, _decode_link, place=600)
@@ -77,6 +78,10 @@ class Family:
         # `Link.inherited` of the tasks that have no link: the nodes of workflows, and forks
         self.unlinked: Table[int, tuple[str, ...]] = Table(
             "inherited_labels", _encode_names, _decode_names, place=620
+        )
+        # The revision of a parent's last retry: see `coord.core.tasks.lifecycle.descendants`
+        self.retries: Table[int, int] = Table(
+            "retried_parents", _encode_retry, _decode_retry, place=630
         )
         # ---- derived
         self.children: ShardedDict[int, SortedKeys[int]] = ShardedDict()  # by parent
@@ -103,6 +108,8 @@ class Family:
         """Remove the rows of a task or workflow that is purged, if it has any."""
         if self.unlinked.size and child in self.unlinked:
             self.unlinked.remove(child)
+        if self.retries.size and child in self.retries:
+            self.retries.remove(child)
         if self.links.get(child) is None:
             return
         parent = self.links.remove(child).parent
@@ -143,6 +150,8 @@ def _decode_names(row: GivenRow) -> tuple[int, tuple[str, ...]]:
 
 def _encode_link(child: int, link: Link) -> Row:
     row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+    if link.observed:
+        return (*row, link.winner, link.inherited, True)
     if link.inherited:
         return (*row, link.winner, link.inherited)
     return (*row, link.winner) if link.winner else row
@@ -151,7 +160,16 @@ def _encode_link(child: int, link: Link) -> Row:
 def _decode_link(row: GivenRow) -> tuple[int, Link]:
     link = Link(*row[1:7])
     link.inherited = tuple(row[7]) if len(row) > 7 else ()
+    link.observed = len(row) > 8
     return row[0], link
+
+
+def _encode_retry(parent: int, revision: int) -> Row:
+    return (parent, revision)
+
+
+def _decode_retry(row: GivenRow) -> tuple[int, int]:
+    return row[0], row[1]
 
 
 def _encode_job(number: int, job: FamilyJob) -> Row:

@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.edited_files import EditedApp
 from tests.support.offline import verdicts
+from tests.support.pages import Shell
 
 
 @pytest.fixture
@@ -90,6 +91,17 @@ async def test_a_signal_is_a_decision_too(app, wait, is_checkpointed, edit):
     await app.resolve(keep=True)
     assert "--keep never skips a decision" in await app.parked()
     assert app.ledger == ["pay 1"]
+
+
+async def test_the_command_does_not_claim_to_resolve_a_skipped_rejection(app):
+    await app.start(REFUND.replace("ORDERS", "'a'").replace("PAYMENT", PAYMENTS[0]))
+    await app.deploy(*SKIPS[0])
+    await app.decide("refund", approve=False)
+    run = Shell(app.cluster.client.endpoints).run
+    assert "--keep would park it again" in await run("coord task resolve --all --keep --yes")
+    assert "although it was rejected" in await run("coord task resolve --all --rerun --yes")
+    assert await app.parked()
+    assert app.ledger == []
 
 
 async def test_a_rerun_discards_a_decision_that_the_code_no_longer_asks_for(app):

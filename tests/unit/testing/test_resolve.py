@@ -334,3 +334,18 @@ async def test_a_run_that_another_worker_continues_cannot_be_resolved(client):
         with pytest.raises(FailedPreconditionError, match="it is not parked"):
             await client.tasks.resolve(task_id, rerun=True)
     assert await discarded(client, task_id) == []
+
+
+async def test_a_filter_waits_for_a_run_that_a_worker_is_trying(cluster, client):
+    task_id = await parked_run(client)
+    await client.tasks.submit("q", type="refund")
+    await claim(client)  # an ordinary task that is running
+    async with worker() as newer:
+        held = await claim(newer)
+        command = "coord task resolve --type refund --keep --yes -o json"
+        resolving = asyncio.ensure_future(Shell(cluster.client.endpoints).run(command))
+        await asyncio.sleep(2)
+        await reject(newer, held)
+        report = json.loads(await resolving)
+    assert ([one["task_id"] for one in report["tasks"]], report["excluded"]) == ([task_id], [])
+    assert await parked(client) == []

@@ -27,6 +27,7 @@ from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.errors import being_deleted, being_redriven, queue_not_empty, queue_not_found
 from coord.core.tasks.lifecycle.creation import queue_for_edit
+from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.lifecycle.ending import cancel, forget
 from coord.core.tasks.lifecycle.readmitting import exclusive_run, readmit
 from coord.core.tasks.queues.chores import forget_reorder, go_on_redriving, may_revive, set_order
@@ -244,7 +245,7 @@ def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejecte
     queue = tables.queues.edit(name)
     dead = islice(queue.dead, command.limit)
     serials = [one for one in dead if ctx.scans_left <= 0 or may_revive(ctx, tables, one)]
-    serials = _one_of_each_schedule(ctx, tables, serials)
+    serials = _without_handled(ctx, tables, _one_of_each_schedule(ctx, tables, serials))
     at_once = ctx.limits.max_redriven_at_once
     if ctx.level >= 1 and len(serials) > (at_once if ctx.scans_left > 0 else 0):
         rest = Redrive(name, serials[0], serials[-1], ctx.revision)
@@ -254,6 +255,17 @@ def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejecte
     for serial in serials:
         readmit(ctx, tables, tables.tasks.edit(serial))
     return Redriven(len(serials), ctx.revision)
+
+
+def _without_handled(ctx: Context, tables: TaskTables, serials: list[int]) -> list[int]:
+    """Leave out the children that their retried callers will retry if they still need them."""
+    selected = set(serials)
+
+    def is_left(serial: int) -> bool:
+        died = tables.tasks[serial].mod_revision
+        return is_left_to_caller(tables, serial, died, ctx.revision, lambda t: t.serial in selected)
+
+    return [one for one in serials if not is_left(one)] if tables.family.links.size else serials
 
 
 def _one_of_each_schedule(ctx: Context, tables: TaskTables, serials: list[int]) -> list[int]:

@@ -10,6 +10,7 @@ from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.errors import lost_hedge
+from coord.core.tasks.lifecycle.descendants import note_retry
 from coord.core.tasks.lifecycle.hedges import winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, OVERLAP, Kind, Origin, applies
 from coord.core.tasks.overlap import ScheduledRun, run_of_task
@@ -58,6 +59,8 @@ def readmit(ctx: Context, tables: TaskTables, task: Task, origin: Origin = RETRY
         needs = (task.needs or Needs())._replace(fairness_key=origin.tenant)
         task.needs = tables.share_needs(needs)
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
+    if has_ended:
+        note_retry(ctx, tables, task)
     if applies(OVERLAP, origin) and (run := exclusive_run(tables, task, ctx.level)):
         tables.schedules.adopt(run)
 

@@ -12,6 +12,7 @@ from coord.core.scheduling.limits import keys
 from coord.core.scheduling.limits.limits import Rekeying
 from coord.core.scheduling.policies import Order, in_force, speeds_of
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
+from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.records import Queue, Reorder
@@ -72,7 +73,10 @@ def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int
         if ctx.scans_left <= 0:
             rest.next_serial = serial
             return max_tasks
-        if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(ctx, tables, serial):
+        died = tables.tasks[serial].mod_revision
+        if died > rest.died_by or is_left_to_caller(tables, serial, died, rest.died_by):
+            continue
+        if may_revive(ctx, tables, serial):
             readmit(ctx, tables, tables.tasks.edit(serial))
     if len(serials) < max_tasks or serials[-1] == rest.last_serial:
         tables.redrives.remove(name)

@@ -288,12 +288,18 @@ def _outermost_stopped(tables: FlowTables, workflow: Workflow) -> Workflow:
 
 
 def plan_resume(
-    tables: FlowTables, workflow: Workflow, level: int, place: int = NO_NODE
+    tables: FlowTables,
+    workflow: Workflow,
+    level: int,
+    place: int = NO_NODE,
+    *,
+    cancelled: bool = False,
 ) -> Rejected | tuple[Workflow, Survey]:
     """Return the workflow to resume so that this one runs again, and what that would do. `place`
-    is the node that the caller wants to run again, if there is one."""
+    is the node that the caller wants to run again, if there is one. With `cancelled`, a cancelled
+    workflow can be resumed too."""
     root, survey = _outermost_stopped(tables, workflow), Survey(tables)
-    found = _check_state(tables, root) or survey.run(root)
+    found = _check_state(tables, root, cancelled) or survey.run(root)
     if found is None and workflow.serial not in survey.reopened:
         root, found = workflow, (Obstacle.HANDLED, root.name[1])
     if found is not None:
@@ -307,10 +313,10 @@ def plan_resume(
     return check_overlap(tables, root, level) or (root, survey)
 
 
-def _check_state(tables: FlowTables, workflow: Workflow) -> _Found | None:
+def _check_state(tables: FlowTables, workflow: Workflow, cancelled: bool) -> _Found | None:
     if workflow.state is WorkflowState.COMPENSATING:
         return Obstacle.COMPENSATING, ""
-    if workflow.goal not in _RESUMABLE:
+    if workflow.goal not in _RESUMABLE and not (cancelled and workflow.goal):
         return Obstacle.FINAL, ""
     if workflow.state not in TERMINAL:
         return Obstacle.STOPPING, workflow.name[1]

@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import size_of
+from coord.core.children.retrying import ChildRetried, RetryChild
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.inputs import NO_SPACE
@@ -17,6 +18,7 @@ from coord.core.journal.sealing import ENTRIES_AT_ONCE, SEALING_LEVEL, SealJourn
 from coord.core.journal.state import EntryState
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.lifecycle.admitting import Submitted
+from coord.core.tasks.lifecycle.descendants import DESCENDANTS_LEVEL
 from coord.core.tasks.records import serial_of
 from coord.node.codec.compressed import Compressible
 from coord.node.codec.errors import UnreadableValueError
@@ -37,6 +39,7 @@ class JournalKind(Kind):
     WRITE_JOURNAL = 100
     FORK_TASK = 172
     RESOLVE_TASK = 173
+    RETRY_CHILD = 174
     SEAL_JOURNALS = 101
 
 
@@ -113,6 +116,7 @@ ROWS: Final = (
             Counted("signals", LIMITS.max_journal_entries),
         ),
     ),
+    row_of(JournalKind.RETRY_CHILD, RetryChild, reply=ChildRetried, level=DESCENDANTS_LEVEL),
     row_of(
         JournalKind.SEAL_JOURNALS,
         SealJournals,

@@ -8,7 +8,14 @@ from typing import Final
 
 from coord.client import Task, TaskFilter
 from coord.client.journal_types import CHANGED_REASON
-from coord.client.tasks.parked import alike, blocked_by, consequences, for_each, parked_tasks
+from coord.client.tasks.parked import (
+    alike,
+    blocked_by,
+    consequences,
+    for_each,
+    objection,
+    parked_tasks,
+)
 from coord.web.dashboard import formats
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -56,6 +63,8 @@ async def resolve(visit: Visit) -> Done:
     async def send(task_id: str) -> None:
         # The cluster refuses the decision unless the reviewed note is still the latest.
         change = (await tasks.preview_resolve(task_id))._replace(note=int(notes[task_id]))
+        if error := objection(change, rerun=how == "rerun", is_named=len(notes) == 1):
+            raise error
         await tasks.resolve(change, keep=how == "keep", rerun=how == "rerun")
 
     resolved, errors = await for_each(list(notes), send)
@@ -75,9 +84,9 @@ def _filter(visit: Visit) -> TaskFilter:
 
 async def _find(visit: Visit, limit: int, reason: str = "") -> list[Task]:
     found: list[Task] = []
-    async with aclosing(parked_tasks(visit.client, _filter(visit))) as tasks:
+    async with aclosing(parked_tasks(visit.client, _filter(visit), tried=bool(reason))) as tasks:
         async for task in tasks:
-            if task.parked.startswith(reason):
+            if task.parked.startswith(reason) or not task.parked:  # a worker is trying it
                 found.append(task)
             if len(found) == limit:
                 break

@@ -186,6 +186,7 @@ def test_numbers_are_for_ever() -> None:
         "FORK_WORKFLOW": 171,
         "FORK_TASK": 172,
         "RESOLVE_TASK": 173,
+        "RETRY_CHILD": 174,
         "SEAL_JOURNALS": 101,
     }
 

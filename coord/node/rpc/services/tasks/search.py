@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.tasks.causes import error_text
-from coord.core.tasks.parking import parked_reason
+from coord.core.tasks.parking import is_kept_from_workers, parked_reason
 from coord.core.tasks.queries import task_info as info_of
 from coord.core.tasks.queries import task_step
 from coord.core.tasks.records import Task, serial_of, task_id_of
@@ -40,7 +40,7 @@ async def search_tasks(
         return (
             (not kind or task.type == kind)
             and task.submitted_wall_ms >= since_ms
-            and (not parked or bool(parked_reason(task)))
+            and (not parked or bool(parked_reason(task)) or (search.tried and _is_tried(task)))
             and (not labels or labels.issubset(task.labels))
             and (not error or error in error_text(task).casefold())
         )
@@ -65,3 +65,7 @@ async def search_tasks(
     last = page.items[-1].create_revision if page.more else gave_up_at
     next_id = task_id_of(last) if last else ""
     return pb.ListTasksResponse(tasks=page.items, more=bool(last), next_task_id=next_id)
+
+
+def _is_tried(task: Task) -> bool:
+    return task.lease is not None and is_kept_from_workers(task)

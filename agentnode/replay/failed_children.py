@@ -1,0 +1,71 @@
+"""Which failures of its children a handler has handled.
+
+After a retry of the task, a failed child runs again when the replay needs its result. That must not
+happen once the handler has caught the failure and made another call, such as a paid fallback. Such
+a failure is *handled*, until it escapes the handler after all."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Container, Iterable, Iterator
+from typing import Final
+
+from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.replay.history import DROP_KEY, failure_id
+from agentnode.replay.slots import Note, address_in
+from coord.client.journal_types import CHILD_FOLLOW_UP
+
+RETRY_CHILD_LEVEL: Final = 10
+_FAILURE: Final = re.compile(r"child (\S+) outcome \d+ \(failed\)\x1f")
+_SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
+
+
+def child_in(key: str) -> str:
+    """Return the ID of the child whose failure is stored under a key, or ""."""
+    found = _FAILURE.match(key)
+    return found[1] if found else ""
+
+
+def is_own_call(entry: JournalEntry) -> bool:
+    """Return whether an entry shows that the handler has done more than wait for its children."""
+    if entry.state in _SIGNALS or CHILD_FOLLOW_UP.match(entry.key):
+        return False
+    found = address_in(entry.stored_key)
+    return not entry.hint if found is None else found[1] is not Note.CANCELLED
+
+
+def handled_children(entries: Iterable[JournalEntry]) -> set[str]:
+    """Return the IDs of the children whose failures are handled."""
+    handled, seen, children = set[str](), set[str](), dict[str, str]()
+    for entry in entries:
+        key = entry.stored_key
+        if child := child_in(key):
+            seen.add(child)
+            children[failure_id(key)] = child
+        elif children and key.startswith(DROP_KEY):
+            drop = json.loads(entry.outcome)
+            if drop["attempt_failed"]:
+                seen.clear()
+                # The first one has escaped. Any other may only be its context.
+                handled.difference_update(children.get(one, "") for one in drop["failures"][:1])
+        elif seen and is_own_call(entry):
+            handled |= seen
+            seen.clear()
+    return handled
+
+
+def causes_of(error: BaseException | None, recorded: Container[int]) -> Iterator[BaseException]:
+    """Yield an exception and those that it stems from. Unlike `failures.chain_of`, this leaves out
+    the context of a call's failure, because the handler made that call in order to handle it.
+    `recorded` has the IDs of such failures."""
+    seen, todo = set[int](), [error]
+    while todo:
+        one = todo.pop()
+        if one is not None and id(one) not in seen:
+            seen.add(id(one))
+            yield one
+            if id(one) not in recorded:
+                todo += [one.__cause__, one.__context__]
+            if isinstance(one, BaseExceptionGroup):
+                todo += one.exceptions

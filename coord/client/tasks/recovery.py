@@ -1,0 +1,129 @@
+"""The requests that let a failed or parked task run again."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from coord.client.context import ClientContext
+from coord.client.durations import Duration
+from coord.client.journal_types import RunChange
+from coord.client.mailboxes.calls import write
+from coord.client.tasks import resolving
+from coord.client.tasks.retrying import RETRY_TASK, StepRetry
+from coord.client.tasks.tracing import traced_send
+from coord.client.transport.channel import ClientMethod
+from coord.client.types import SubmittedTask, Task, TaskState
+from coord.pb import common_pb2, journal_pb2
+from coord.pb import task_pb2 as pb
+from coord.pb.common_pb2 import TraceContext
+
+REDRIVE = ClientMethod("/coord.v1.Tasks/Redrive", pb.RedriveRequest, pb.RedriveResponse)
+FORK_TASK = ClientMethod(
+    "/coord.v1.Journal/Fork", journal_pb2.ForkTaskRequest, journal_pb2.ForkTaskResponse
+)
+
+
+class TaskRecovery:
+    """The methods of `Tasks` that retry, fork and resolve tasks."""
+
+    _core: ClientContext
+    get: Callable[..., Awaitable[Task]]
+
+    async def retry(
+        self,
+        task_id: str,
+        *,
+        from_entry: int | RunChange | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> TaskState:
+        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. The
+        failed children that it still needs are retried too, and nothing that succeeded is repeated.
+        If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
+        its dead letters are delivered again.
+
+        `from_entry` is the number of a step in the task's journal, or the result of
+        `preview_retry`. That step and what depends on it are discarded first, and the failed tasks
+        and workflows that have called this task are retried as well. This requires the permission
+        to manage the task's queue. A number is refused with FailedPreconditionError if approvals,
+        signals, effects or children follow the step.
+        """
+        if from_entry is not None:
+            return await StepRetry(self._core, self.get, timeout_ms).apply(task_id, from_entry)
+        return TaskState((await write(self._core, RETRY_TASK, timeout_ms, task_id=task_id)).state)
+
+    async def preview_retry(
+        self, task_id: str, from_entry: int, *, timeout_ms: Duration | None = None
+    ) -> RunChange:
+        """Return what `retry` would discard and pass from this journal entry on, without changing
+        the task. Raises FailedPreconditionError unless the task is dead or cancelled, and
+        InvalidArgumentError if the entry is not a step that can run again."""
+        return await StepRetry(self._core, self.get, timeout_ms).preview(task_id, from_entry)
+
+    async def fork(
+        self,
+        task_id: str,
+        *,
+        after: int,
+        payload: bytes | None = None,
+        idempotency_key: str = "",
+        timeout_ms: Duration | None = None,
+    ) -> SubmittedTask:
+        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
+        side effects are not repeated. The source task can be in any state and is not changed.
+        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
+        to a workflow or its journal has fewer entries."""
+
+        async def send(trace: TraceContext | None) -> list[SubmittedTask]:
+            def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
+                return journal_pb2.ForkTaskRequest(
+                    header=header,
+                    task_id=task_id,
+                    after=after,
+                    payload=payload,
+                    idempotency_key=idempotency_key,
+                    trace=trace,
+                )
+
+            reply = await self._core.write(FORK_TASK, build, timeout_ms)
+            return [SubmittedTask(reply.task_id, reply.revision, reply.existed)]
+
+        return (await traced_send((), send))[0]
+
+    async def preview_resolve(
+        self, task_id: str, *, timeout_ms: Duration | None = None
+    ) -> RunChange:
+        """Return what `resolve` would do with a task, without changing it. Raises
+        FailedPreconditionError if the task is not parked, or is parked for its payload."""
+        return await resolving.preview(self._core, self.get, task_id, timeout_ms)
+
+    async def resolve(
+        self,
+        task: str | RunChange,
+        *,
+        keep: bool = False,
+        rerun: bool = False,
+        timeout_ms: Duration | None = None,
+    ) -> RunChange:
+        """Continue a task that is parked because its code or configuration has changed. With
+        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
+        from the change onward are discarded, so the handler repeats them and asks for approval
+        again. This requires the permission to manage the task's queue.
+
+        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
+        the task is not parked, is parked for its payload, or no longer matches the preview.
+        """
+        resolving.check_decision(keep, rerun)
+        if not isinstance(task, RunChange):
+            task = await self.preview_resolve(task, timeout_ms=timeout_ms)
+        await resolving.send_decision(self._core, self.get, task, rerun, timeout_ms)
+        return task
+
+    async def redrive(
+        self, queue: str, limit: int = 1_000, *, timeout_ms: Duration | None = None
+    ) -> int:
+        """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.RedriveRequest:
+            return pb.RedriveRequest(header=header, queue=queue, limit=limit)
+
+        return (await self._core.write(REDRIVE, build, timeout_ms)).redriven

@@ -1,0 +1,176 @@
+"""What a retry from a step discards, according to the journal alone.
+
+The result is a note in the format of a parked run's, so `coord.client.tasks.resolving` previews and
+applies it. This module reads the keys that `agentnode.replay.slots` and `marks` describe."""
+
+from __future__ import annotations
+
+import binascii
+import hashlib
+import zlib
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from coord.client.journal_types import (
+    ASIDE_KEY,
+    CHILD_FOLLOW_UP,
+    JournalEntry,
+    JournalState,
+    is_aside,
+    is_discarded,
+)
+from coord.client.tasks.approvals import APPROVAL_SIGNAL
+
+_WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
+_SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
+_KINDS: Final = ("step", "effect", "wait")
+_KEY_READ: Final = ": key read 0"  # ends the aside of a step that has read its idempotency key
+_HINT_FIELDS: Final = 10
+_SAME_CHARS: Final = 160  # workers shorten the names of calls that are much longer
+
+
+class _Call(NamedTuple):
+    """The call that an entry is about. `name` is its kind and its label."""
+
+    entry: JournalEntry
+    name: str
+    note: str  # such as "failed"; "" for the outcome
+    has_key: bool
+    site: str
+    branch: str
+    is_concurrent: bool
+    inside: str  # the digest of the enclosing step's name
+    checkpoint: str
+    captures: bool
+
+    @property
+    def short_name(self) -> str:
+        return self.name[:_SAME_CHARS] if self.has_key and len(self.name) > 180 else self.name
+
+    @property
+    def is_decision(self) -> bool:
+        """True for a part of an approval, or of a wait that is not for a message."""
+        if self.entry.signal.startswith(APPROVAL_SIGNAL):
+            return True
+        is_for_cluster = self.entry.signal.startswith("$") or self.entry.detail
+        return self.name.startswith("wait ") and not is_for_cluster
+
+    @property
+    def is_action(self) -> bool:
+        """True for an effect, a command such as a send, or the start of a child."""
+        if self.note or self.is_decision or self.entry.state is JournalState.EFFECT_NOT_DONE:
+            return False
+        is_child = self.name.startswith("step child ") and not self.has_key
+        return is_child or bool(self.entry.detail) or not self.name.startswith("step ")
+
+
+def _call_of(entry: JournalEntry) -> _Call | None:
+    """Return None for signals, bookkeeping, and the calls that follow up on a child or request."""
+    is_follow_up = CHILD_FOLLOW_UP.match(entry.key) or entry.key.startswith("$reply:")
+    if is_follow_up or entry.state in _SIGNALS or is_discarded(entry):
+        return None
+    hint, _, marks = entry.hint.partition(".")
+    fields = hint.split(";")
+    if not entry.hint:
+        is_step = entry.state is JournalState.STEP
+        kind = "step" if is_step else "wait" if entry.state in _WAITS else "effect"
+        fields, marks = ["", "", kind, "1", "", "", ""], entry.marks.partition(".")[2]
+    elif len(fields) != _HINT_FIELDS or fields[2] not in _KINDS:
+        return None
+    note, _, kind, named, _, site, branch = fields[:7]
+    order, inside, checkpoint, _, _, _, values = [*marks.split("."), *[""] * 7][:7]
+    name = f"{kind} {entry.key.removesuffix(f' ({note})')}"
+    return _Call(
+        entry, name, note, named == "1", site, branch, bool(order), inside, checkpoint, bool(values)
+    )
+
+
+def can_retry_from(entry: JournalEntry) -> bool:
+    """Return whether an entry is the outcome or the failure of a step that can run again."""
+    call = _call_of(entry)
+    if call is None or not call.name.startswith("step ") or call.note not in {"", "failed"}:
+        return False
+    return not (call.is_action or call.is_decision)
+
+
+def is_before_checkpoint(entry: JournalEntry, checkpoint: bytes) -> bool:
+    """Return whether a handler that resumes from this checkpoint may skip a step."""
+    call = _call_of(entry)
+    return bool(checkpoint) and (call is None or call.checkpoint != f"{zlib.crc32(checkpoint):x}")
+
+
+def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, Any]:
+    """Return the note for a retry from a step. Later steps and decisions are dropped, and so are
+    the steps inside it. Actions are passed, which includes a step that has read its idempotency
+    key."""
+    calls = [call for call in map(_call_of, entries) if call is not None]
+    first = next(call for call in calls if call.entry.number == start.number)
+    later = [call for call in calls if call.entry.number > start.number]
+    keyed = {
+        one.key.removeprefix(ASIDE_KEY).removesuffix(_KEY_READ)[:_SAME_CHARS]
+        for one in entries
+        if is_aside(one) and one.key.endswith(_KEY_READ)
+    }
+    repeated, passed = {first.short_name}, {}
+    kept = _siblings(first, later, calls)
+    for call in [*_inside(first, calls), *later]:
+        if call.name == first.name or call.name in kept:
+            continue
+        if call.is_action or (not call.note and call.name[:_SAME_CHARS] in keyed):
+            passed[call.short_name] = call.entry.number
+        elif call.is_decision or call.name.startswith("step "):
+            repeated.add(call.short_name)
+    repeated -= passed.keys()
+    drop = [
+        call.entry
+        for call in calls
+        if call.short_name in repeated
+        or (call.note == "cancelled" and call.entry.number > start.number)
+    ]
+    unread = [e for e in entries if e.state is JournalState.SIGNAL and e.number > start.number]
+    return {
+        "reason": f"retry from entry {start.number} ({start.key})",
+        "pairs": [],
+        "later": [],
+        "drop": [one.number for one in drop],
+        "signals": sorted({one.signal for one in unread if not one.signal.startswith("$")}),
+        "passes": sorted(passed.values()),
+    }
+
+
+def _inside(outer: _Call, calls: Sequence[_Call]) -> list[_Call]:
+    """Return the calls that a step has made before it ended, at any depth."""
+    marks, found = {_mark(outer.name)}, []
+    for call in reversed(calls):
+        if call.entry.number < outer.entry.number and call.inside in marks:
+            marks.add(_mark(call.name))
+            found.append(call)
+    return found
+
+
+def _mark(name: str) -> str:
+    digest = hashlib.blake2b(name.encode("utf-8", "replace"), digest_size=12).digest()
+    return binascii.b2a_base64(digest)[:6].decode()
+
+
+def _siblings(first: _Call, later: Sequence[_Call], calls: Sequence[_Call]) -> set[str]:
+    """Return the later steps that belong to the same fan-out as a step, and so do not depend on it.
+
+    Only a step that its arguments identify is kept. If it does use the discarded outcome, it then
+    gets other arguments, and runs as a new call."""
+    starts: dict[str, str] = {}  # the site at which each branch began
+    for call in calls:
+        starts.setdefault(call.branch, call.site)
+    found = set[str]()
+    for call in later if first.is_concurrent else ():
+        if first.branch:
+            is_sibling = call.branch not in {"", first.branch}
+            is_sibling &= starts[call.branch] == starts[first.branch]
+        else:  # the steps were gathered directly
+            is_sibling = not call.branch and call.site == first.site
+        if not (is_sibling or call.branch or call.inside):
+            break
+        is_identified = not (call.has_key or call.captures or "#" in call.name)
+        if is_sibling and call.is_concurrent and is_identified and not call.is_action:
+            found.add(call.name)
+    return found
