@@ -44,7 +44,7 @@ from coord.client import (
     TaskFailedError,
     WorkflowFailedError,
 )
-from coord.client.tasks.retrying import retry_child
+from coord.client.tasks.recovery.retrying import retry_child
 from coord.common.tracing.baggage import with_baggage
 
 R = TypeVar("R")
@@ -116,7 +116,8 @@ class ChildCall(Generic[R]):
                     self._result = await self._step("outcome", self._outcome)
                 except FAILURES as failure:
                     self._failure = failure
-                    self._run.child_retries[self.ids[0]] = partial(self._retry_escaped, failure)
+                    retry = partial(self._retry_escaped, failure)
+                    self._run.raised.child_retries[self.ids[0]] = retry
                 except NotFoundError:
                     if not self._is_of_source(self.ids[0]):
                         raise

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
-from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.replay.history import DROP_KEY, failure_id
+from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
+from agentnode.replay.history import DROP_KEY, History, failure_id
+from agentnode.replay.journal import Journal
 from agentnode.replay.slots import Note, address_in
 from coord.client.journal_types import CHILD_FOLLOW_UP
 
@@ -27,7 +28,7 @@ def child_in(key: str) -> str:
     return found[1] if found else ""
 
 
-def is_own_call(entry: JournalEntry) -> bool:
+def _is_own_call(entry: JournalEntry) -> bool:
     """Return whether an entry shows that the handler has done more than wait for its children."""
     if entry.state in _SIGNALS or CHILD_FOLLOW_UP.match(entry.key):
         return False
@@ -49,23 +50,19 @@ def handled_children(entries: Iterable[JournalEntry]) -> set[str]:
                 seen.clear()
                 # The first one has escaped. Any other may only be its context.
                 handled.difference_update(children.get(one, "") for one in drop["failures"][:1])
-        elif seen and is_own_call(entry):
+        elif seen and _is_own_call(entry):
             handled |= seen
             seen.clear()
     return handled
 
 
-def causes_of(error: BaseException | None, recorded: Container[int]) -> Iterator[BaseException]:
-    """Yield an exception and those that it stems from. Unlike `failures.chain_of`, this leaves out
-    the context of a call's failure, because the handler made that call in order to handle it.
-    `recorded` has the IDs of such failures."""
-    seen, todo = set[int](), [error]
-    while todo:
-        one = todo.pop()
-        if one is not None and id(one) not in seen:
-            seen.add(id(one))
-            yield one
-            if id(one) not in recorded:
-                todo += [one.__cause__, one.__context__]
-            if isinstance(one, BaseExceptionGroup):
-                todo += one.exceptions
+async def unhandled_failures(claim: ClaimedTask, history: History, journal: Journal) -> list[str]:
+    """Return the keys of the failures of children after which the handler has made no call. A
+    `gather` raises only the first of them, but a retry needs them all to run again."""
+    failed = history.failures.items()
+    at = {key: one.failure.position for key, one in failed if one.failure and child_in(key)}
+    if not at or claim.feature_level < RETRY_CHILD_LEVEL:
+        return []
+    later = await journal.entries_after(min(at.values()))
+    last_call = max((one.number for one in later if _is_own_call(one)), default=0)
+    return [key for key, position in at.items() if position > last_call]

@@ -8,7 +8,7 @@ import json
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import cached_property, partial
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import Any, Final, NoReturn
 
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.limits import note_step
@@ -42,13 +42,7 @@ from agentnode.replay.changes.guard import Guard
 from agentnode.replay.changes.parking import Change
 from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
 from agentnode.replay.effects import Effects
-from agentnode.replay.failed_children import (
-    RETRY_CHILD_LEVEL,
-    causes_of,
-    child_in,
-    handled_children,
-    is_own_call,
-)
+from agentnode.replay.failed_children import handled_children, unhandled_failures
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
@@ -58,6 +52,7 @@ from agentnode.replay.marks import marks_in
 from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_in_chat, is_output
+from agentnode.replay.raised import Raised
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.reused_keys import ReusedKeys
 from agentnode.replay.scope import current_step
@@ -73,11 +68,6 @@ _CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay
 Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
 """Makes one request for a command, and returns the entry that it has written. None means that it
 has done nothing, and is to be sent again."""
-
-
-class _Raised(NamedTuple):
-    error: BaseException
-    key: str  # of its entry
 
 
 class Run:
@@ -102,7 +92,7 @@ class Run:
         self._lock = threading.Lock()
         self._open = 0
         self._exclusive: set[tuple[Kind, str]] = set()
-        self._raised: dict[int, _Raised] = {}
+        self.raised = Raised()
         self._unwind: Callable[[], object] = lambda: None
         self._suspended_for: str | None = None
         self._broken: BaseException | None = None
@@ -115,9 +105,7 @@ class Run:
         self.mistakes: list[Exception] = []  # after one of these, no call may start
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
-        # ---- see `agentnode.replay.failed_children`; both are by the IDs of children
-        self.handled_children: set[str] = set()
-        self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}  # in case one escapes
+        self.handled_children: set[str] = set()  # see `agentnode.replay.failed_children`
         # ---- for the detection of changed code
         source = source if held.claim.feature_level >= WAITS_LEVEL else ""
         self.marker = Marker(source, held.claim.checkpoint, describer, self.branches)
@@ -231,7 +219,8 @@ class Run:
         if self._suspended_for is not None:
             # The worker drops a result with a warning, because it no longer has the lease.
             return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
-        self._fatal = self._lost_type() if self._fatal is None else self._fatal
+        if self._fatal is None:
+            self._fatal = self.raised.lost_type(self._escaped, self.history)
         if self._fatal is None and self.thread_calls and isinstance(outcome, Done):
             self._fatal = self.thread_calls.forgotten(None)
         if self._fatal is None:
@@ -256,7 +245,7 @@ class Run:
             is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
             if (self.history.failures or (self.has_acted and self.source)) and is_retried:
                 is_dropped = await self._drop_failures()
-                if is_dropped and has_failed and await self._retry_escaped_children():
+                if is_dropped and has_failed and await self.raised.retry_children(self._escaped):
                     self.held.has_failed = False
                     return _CHILD_RUNS_AGAIN
             return outcome
@@ -266,55 +255,18 @@ class Run:
                 if self.has_resumed and self.output.has_dropped:
                     self.warn_once("output", DROPPED_OUTPUT)
             self.branches.close()
-            self._raised.clear()
-            self.child_retries.clear()
+            self.raised.clear()
             self._escaped = None
             self._unwind = lambda: None  # the handler's task refers back to this run
 
     async def _drop_failures(self) -> bool:
-        keys = [] if self._escaped is None else self._failures_in(self._escaped)
+        keys = [] if self._escaped is None else self.raised.keys_in(self._escaped)
         with contextlib.suppress(Exception):  # the failure of the attempt must still be reported
-            keys += [key for key in await self._unhandled_children() if key not in keys]
+            keys += await unhandled_failures(self.held.claim, self.history, self.journal)
         with contextlib.suppress(Exception):
             await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
             return True
         return False
-
-    async def _unhandled_children(self) -> list[str]:
-        """Return the keys of the failures of children after which the handler has made no call. A
-        `gather` raises only the first of them, but a retry needs them all to run again."""
-        failed = self.history.failures.items()
-        at = {key: one.failure.position for key, one in failed if one.failure and child_in(key)}
-        if not at or self.held.claim.feature_level < RETRY_CHILD_LEVEL:
-            return []
-        later = await self.journal.entries_after(min(at.values()))
-        last_call = max((one.number for one in later if is_own_call(one)), default=0)
-        return [key for key, position in at.items() if position > last_call]
-
-    async def _retry_escaped_children(self) -> bool:
-        """Return whether the handler has failed because of a child that runs again after all."""
-        raised = (self._raised.get(id(one)) for one in causes_of(self._escaped, self._raised))
-        retried = False
-        for child in [child_in(one.key) for one in raised if one is not None]:
-            if retry := self.child_retries.pop(child, None):
-                with contextlib.suppress(Exception):
-                    retried |= await retry()
-        return retried
-
-    def _failures_in(self, error: BaseException) -> list[str]:
-        """Return the keys of the recorded failures that an exception stems from."""
-        raised = (self._raised.get(id(one)) for one in failures.chain_of(error))
-        return [one.key for one in raised if one is not None]
-
-    def _lost_type(self) -> ReplayError | None:
-        """Return an error if a failure that the handler once caught has escaped for lack of its
-        class. Dropping it would make the step run again, with another outcome."""
-        error = self._escaped
-        raised = self._raised.get(id(error))
-        slot = None if raised is None else self.history.failures.get(raised.key)
-        if not slot or not slot.failure or slot.failure.position > self.history.last_success:
-            return None
-        return failures.lost_type(error)
 
     def _stop(self, error: Callable[[], BaseException]) -> None:
         if "waits" in self.__dict__:
@@ -516,7 +468,7 @@ class Run:
     def exception(self, slot: Slot, error: BaseException) -> JournalWrite:
         """Return the item that records an exception. It names the failures that led to it, as of a
         nested step, so that they are dropped together."""
-        causes = [failure_id(key) for key in self._failures_in(error)]
+        causes = [failure_id(key) for key in self.raised.keys_in(error)]
         return self.failure(slot, Note.FAILED, {**failures.record_of(error), "caused_by": causes})
 
     def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
@@ -538,8 +490,7 @@ class Run:
 
     def raising(self, slot: Slot, error: BaseException) -> None:
         """Remember which entry an exception stands for, in case it escapes the handler."""
-        if slot.failure is not None:
-            self._raised[id(error)] = _Raised(error, slot.failure.entry.stored_key)
+        self.raised.add(slot, error)
 
     def replayed_failure(self, call: Call, slot: Slot) -> BaseException:
         """Return the recorded exception of a call."""

@@ -14,7 +14,7 @@ from coord.cli.tasks import bulk_actions as bulk
 from coord.cli.tasks.views import state_name
 from coord.client import CoordError, RunChange, TaskState
 from coord.client.tasks.parked import change_json, preview_lines
-from coord.client.tasks.retrying import has_commitments
+from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
 
 

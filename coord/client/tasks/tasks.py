@@ -39,7 +39,7 @@ from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
 from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.queues import TaskPriorities
-from coord.client.tasks.recovery import TaskRecovery
+from coord.client.tasks.recovery.methods import TaskRecovery
 from coord.client.tasks.tracing import Item, split_traces, traced_send, with_trace
 from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work

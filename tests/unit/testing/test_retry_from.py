@@ -18,7 +18,7 @@ from coord.client import (
     TaskState,
     WorkflowFailedError,
 )
-from coord.client.tasks.rewinding import can_retry_from
+from coord.client.tasks.recovery.rewinding import can_retry_from
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 

@@ -9,7 +9,7 @@ from coord.client.durations import Duration
 from coord.client.journal_types import RunChange
 from coord.client.mailboxes.calls import write
 from coord.client.tasks import resolving
-from coord.client.tasks.retrying import RETRY_TASK, StepRetry
+from coord.client.tasks.recovery.retrying import RETRY_TASK, StepRetry
 from coord.client.tasks.tracing import traced_send
 from coord.client.transport.channel import ClientMethod
 from coord.client.types import SubmittedTask, Task, TaskState
@@ -36,17 +36,12 @@ class TaskRecovery:
         from_entry: int | RunChange | None = None,
         timeout_ms: Duration | None = None,
     ) -> TaskState:
-        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. The
-        failed children that it still needs are retried too, and nothing that succeeded is repeated.
-        If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
-        its dead letters are delivered again.
+        """Requeue a dead or cancelled task with fresh attempts, and return its state. The failed
+        children that it still needs run again too. If its mailbox agent has continued without it,
+        it ends as CANCELLED, and its dead letters are delivered again.
 
-        `from_entry` is the number of a step in the task's journal, or the result of
-        `preview_retry`. That step and what depends on it are discarded first, and the failed tasks
-        and workflows that have called this task are retried as well. This requires the permission
-        to manage the task's queue. A number is refused with FailedPreconditionError if approvals,
-        signals, effects or children follow the step.
-        """
+        `from_entry`, a result of `preview_retry`, first discards a step and what depends on it, and
+        also retries the task's failed callers. The step's number is enough if only steps follow."""
         if from_entry is not None:
             return await StepRetry(self._core, self.get, timeout_ms).apply(task_id, from_entry)
         return TaskState((await write(self._core, RETRY_TASK, timeout_ms, task_id=task_id)).state)
@@ -54,9 +49,7 @@ class TaskRecovery:
     async def preview_retry(
         self, task_id: str, from_entry: int, *, timeout_ms: Duration | None = None
     ) -> RunChange:
-        """Return what `retry` would discard and pass from this journal entry on, without changing
-        the task. Raises FailedPreconditionError unless the task is dead or cancelled, and
-        InvalidArgumentError if the entry is not a step that can run again."""
+        """Return what `retry` would discard from this step of a failed task's journal on."""
         return await StepRetry(self._core, self.get, timeout_ms).preview(task_id, from_entry)
 
     async def fork(
@@ -68,10 +61,9 @@ class TaskRecovery:
         idempotency_key: str = "",
         timeout_ms: Duration | None = None,
     ) -> SubmittedTask:
-        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
-        side effects are not repeated. The source task can be in any state and is not changed.
-        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
-        to a workflow or its journal has fewer entries."""
+        """Submit a copy of a task, in any state, that keeps its first `after` journal entries and
+        so does not repeat those steps and effects. `payload` replaces the copy's payload. Raises
+        InvalidArgumentError if the task belongs to a workflow or its journal has fewer entries."""
 
         async def send(trace: TraceContext | None) -> list[SubmittedTask]:
             def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
@@ -110,8 +102,7 @@ class TaskRecovery:
         again. This requires the permission to manage the task's queue.
 
         `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
-        the task is not parked, is parked for its payload, or no longer matches the preview.
-        """
+        the task is not parked, is parked for its payload, or no longer matches the preview."""
         resolving.check_decision(keep, rerun)
         if not isinstance(task, RunChange):
             task = await self.preview_resolve(task, timeout_ms=timeout_ms)

@@ -13,7 +13,7 @@ from coord.client.durations import Duration
 from coord.client.journal import Journal
 from coord.client.journal_types import RunChange
 from coord.client.mailboxes.calls import write
-from coord.client.tasks import rewinding
+from coord.client.tasks.recovery import rewinding
 from coord.client.tasks.resolving import RESOLVE, change_in
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (

@@ -1,0 +1,77 @@
+"""The exceptions that the calls of one run have raised, and what follows if one of them escapes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+from typing import NamedTuple
+
+from agentnode.errors import ReplayError
+from agentnode.replay import failures
+from agentnode.replay.failed_children import child_in
+from agentnode.replay.history import History
+from agentnode.replay.slots import Slot
+
+
+class _Raised(NamedTuple):
+    error: BaseException  # keeps its ID in use
+    key: str  # of its entry
+
+
+class Raised:
+    """Maps exceptions to the journal entries that they stand for. `child_retries` has a function
+    for each failed child, by its ID, which returns whether that child runs again after all."""
+
+    __slots__ = ("_by_id", "child_retries")
+
+    def __init__(self) -> None:
+        self._by_id: dict[int, _Raised] = {}
+        self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}
+
+    def add(self, slot: Slot, error: BaseException) -> None:
+        """Remember which entry an exception stands for, in case it escapes the handler."""
+        if slot.failure is not None:
+            self._by_id[id(error)] = _Raised(error, slot.failure.entry.stored_key)
+
+    def clear(self) -> None:
+        """Free the exceptions, and what they refer to."""
+        self._by_id.clear()
+        self.child_retries.clear()
+
+    def keys_in(self, error: BaseException) -> list[str]:
+        """Return the keys of the recorded failures that an exception stems from."""
+        raised = (self._by_id.get(id(one)) for one in failures.chain_of(error))
+        return [one.key for one in raised if one is not None]
+
+    def lost_type(self, escaped: BaseException | None, history: History) -> ReplayError | None:
+        """Return an error if a failure that the handler once caught has escaped for lack of its
+        class. Dropping it would make the step run again, with another outcome."""
+        raised = self._by_id.get(id(escaped))
+        slot = None if raised is None else history.failures.get(raised.key)
+        if not slot or not slot.failure or slot.failure.position > history.last_success:
+            return None
+        return failures.lost_type(escaped)
+
+    async def retry_children(self, escaped: BaseException | None) -> bool:
+        """Return whether the handler has failed because of a child that runs again after all."""
+        retried = False
+        for child in [child_in(one.key) for one in self._causes(escaped)]:
+            if retry := self.child_retries.pop(child, None):
+                with contextlib.suppress(Exception):  # the attempt then fails as usual
+                    retried |= await retry()
+        return retried
+
+    def _causes(self, error: BaseException | None) -> Iterator[_Raised]:
+        """Yield the recorded failures that an exception stems from. Unlike `keys_in`, this leaves
+        out their own contexts, because the handler made those calls in order to handle them."""
+        seen, todo = set[int](), [error]
+        while todo:
+            one = todo.pop()
+            if one is None or id(one) in seen:
+                continue
+            seen.add(id(one))
+            if (raised := self._by_id.get(id(one))) is not None:
+                yield raised
+            else:
+                todo += [one.__cause__, one.__context__]
+                todo += one.exceptions if isinstance(one, BaseExceptionGroup) else ()

@@ -1,0 +1,1 @@
+"""Retries, forks and decisions about parked tasks."""
