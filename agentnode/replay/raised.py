@@ -28,6 +28,9 @@ class Raised:
         self._by_id: dict[int, _Raised] = {}
         self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}
 
+    def __contains__(self, error: BaseException) -> bool:
+        return id(error) in self._by_id
+
     def add(self, slot: Slot, error: BaseException) -> None:
         """Remember which entry an exception stands for, in case it escapes the handler."""
         if slot.failure is not None:

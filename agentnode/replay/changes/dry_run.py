@@ -152,7 +152,7 @@ class DryRun(Run):
         if not is_last or self._state == "suspended" or not self.is_recording:
             return
         error = sys.exception()
-        if isinstance(error, PermanentError) and id(error) not in self._raised:
+        if isinstance(error, PermanentError) and error not in self.raised:
             return  # the outcome no longer fits its annotation
         if not self._may_park(visit) and (self.branches.is_sequential or not self._has_more()):
             self._stop_here()

@@ -134,16 +134,12 @@ class Tasks:
         from_entry: int | RunChange | None = None,
         timeout_ms: Duration | None = None,
     ) -> TaskState:
-        """Requeue a dead or cancelled task with a fresh set of attempts, and return its state. The
-        failed children that it still needs are retried too, and nothing that succeeded is repeated.
-        If it belongs to a mailbox agent that has continued without it, it ends as CANCELLED, and
-        its dead letters are delivered again.
+        """Requeue a dead or cancelled task with fresh attempts, and return its state. The failed
+        children that it still needs run again too. If its mailbox agent has continued without it,
+        it ends as CANCELLED, and its dead letters are delivered again.
 
-        `from_entry` is the number of a step in the task's journal, or the result of
-        `preview_retry`. That step and what depends on it are discarded first, and the failed tasks
-        and workflows that have called this task are retried as well. This requires the permission
-        to manage the task's queue. A number is refused with FailedPreconditionError if approvals,
-        signals, effects or children follow the step."""
+        `from_entry`, a result of `preview_retry`, first discards a step and what depends on it, and
+        also retries the task's failed callers. The step's number is enough if only steps follow."""
         return self._loop.run(
             self._inner.retry(task_id, from_entry=from_entry, timeout_ms=timeout_ms)
         )
@@ -151,9 +147,7 @@ class Tasks:
     def preview_retry(
         self, task_id: str, from_entry: int, *, timeout_ms: Duration | None = None
     ) -> RunChange:
-        """Return what `retry` would discard and pass from this journal entry on, without changing
-        the task. Raises FailedPreconditionError unless the task is dead or cancelled, and
-        InvalidArgumentError if the entry is not a step that can run again."""
+        """Return what `retry` would discard from this step of a failed task's journal on."""
         return self._loop.run(self._inner.preview_retry(task_id, from_entry, timeout_ms=timeout_ms))
 
     def fork(
@@ -165,10 +159,9 @@ class Tasks:
         idempotency_key: str = "",
         timeout_ms: Duration | None = None,
     ) -> SubmittedTask:
-        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
-        side effects are not repeated. The source task can be in any state and is not changed.
-        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
-        to a workflow or its journal has fewer entries."""
+        """Submit a copy of a task, in any state, that keeps its first `after` journal entries and
+        so does not repeat those steps and effects. `payload` replaces the copy's payload. Raises
+        InvalidArgumentError if the task belongs to a workflow or its journal has fewer entries."""
         return self._loop.run(
             self._inner.fork(
                 task_id,
@@ -192,13 +185,11 @@ class Tasks:
         rerun: bool = False,
         timeout_ms: Duration | None = None,
     ) -> RunChange:
-        """Continue a task that is parked because its code or configuration has changed. With
-        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
-        from the change onward are discarded, so the handler repeats them and asks for approval
-        again. This requires the permission to manage the task's queue.
-
-        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
-        the task is not parked, is parked for its payload, or no longer matches the preview."""
+        """Continue a task that a change of code or configuration has parked. With `keep`, changed
+        calls get the recorded outcomes. With `rerun`, the handler repeats the steps and approvals
+        from the change onward. `task` is an ID or a result of `preview_resolve`. This requires the
+        permission to manage its queue. Raises FailedPreconditionError if the task is not parked, is
+        parked for its payload, or no longer matches the preview."""
         return self._loop.run(
             self._inner.resolve(task, keep=keep, rerun=rerun, timeout_ms=timeout_ms)
         )

@@ -96,13 +96,11 @@ class TaskRecovery:
         rerun: bool = False,
         timeout_ms: Duration | None = None,
     ) -> RunChange:
-        """Continue a task that is parked because its code or configuration has changed. With
-        `keep`, the changed calls get the recorded outcomes. With `rerun`, the steps and decisions
-        from the change onward are discarded, so the handler repeats them and asks for approval
-        again. This requires the permission to manage the task's queue.
-
-        `task` is a task ID or the result of `preview_resolve`. Raises FailedPreconditionError if
-        the task is not parked, is parked for its payload, or no longer matches the preview."""
+        """Continue a task that a change of code or configuration has parked. With `keep`, changed
+        calls get the recorded outcomes. With `rerun`, the handler repeats the steps and approvals
+        from the change onward. `task` is an ID or a result of `preview_resolve`. This requires the
+        permission to manage its queue. Raises FailedPreconditionError if the task is not parked, is
+        parked for its payload, or no longer matches the preview."""
         resolving.check_decision(keep, rerun)
         if not isinstance(task, RunChange):
             task = await self.preview_resolve(task, timeout_ms=timeout_ms)
