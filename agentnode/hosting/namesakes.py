@@ -76,11 +76,11 @@ async def belongs_to_namesake(client: Client, run: Ref, name: str, queues: tuple
         started = (await runs.get(run.id, omit_large=True)).create_revision
         for one in takeovers:
             if one.revision >= started and one.task in owners:
-                return _are_namesakes(one.definition, owners[one.task].definition)
+                return are_namesakes(one.definition, owners[one.task].definition)
     return False
 
 
-def _definition_of(function: Callable[..., Any]) -> str:
+def definition_of(function: Callable[..., Any]) -> str:
     """Return "FILE:FUNCTION", or "" for a notebook cell or an installed package. The path is
     relative, so it is the same in each release directory of an application."""
     with suppress(OSError, TypeError, ValueError, AttributeError):
@@ -91,7 +91,7 @@ def _definition_of(function: Callable[..., Any]) -> str:
     return ""
 
 
-def _are_namesakes(earlier: str, own: str) -> bool:
+def are_namesakes(earlier: str, own: str) -> bool:
     """Return whether two definitions are in different files, and the earlier one still exists.
     Otherwise, the function has only moved."""
     (path, _, name), own_path = earlier.rpartition(":"), own.rpartition(":")[0]
@@ -109,7 +109,7 @@ class Names:
     def __init__(self, registry: Registry) -> None:
         version = registry.version
         found = {
-            _Name(version, one.queue, one.name): _definition_of(one.function) for one in registry
+            _Name(version, one.queue, one.name): definition_of(one.function) for one in registry
         }
         found |= {_Name(version, "", name): "" for name in registry._workflows}
         files = sorted({one.rpartition(":")[0] for one in found.values() if one})
@@ -131,7 +131,7 @@ class Names:
         clashes: dict[str, list[_Name]] = {}
         for name, own in self._own.items():
             other = owners.get(name, own)
-            if _are_namesakes(other.definition, own.definition):
+            if are_namesakes(other.definition, own.definition):
                 clashes.setdefault(other.application, []).append(name)
             elif not name.queue and other.application in clashes:  # workflows come last
                 clashes[other.application].append(name)

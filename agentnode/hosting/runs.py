@@ -14,7 +14,8 @@ from agentnode.hosting.namesakes import belongs_to_namesake
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.retrying import Retrier
-from agentnode.hosting.unnamed import automatic_id
+from agentnode.hosting.scripts import Script, tasks_in
+from agentnode.hosting.unnamed import OtherScriptError, automatic_id
 from agentnode.hosting.watching import Ref, report_waits
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import TaskFunction
@@ -40,19 +41,37 @@ class Run(ABC):
     """A call whose arguments are valid. `queues` are needed in addition to the agent's."""
 
     queues: tuple[str, ...] = ()
+    _graph = ""  # the digest of a workflow's definition
 
-    def __init__(self, name: str, digest: str, run_id: str | None) -> None:
-        self._name, self._digest, self._id = name, digest, run_id
+    def __init__(
+        self,
+        function: TaskFunction[..., Any] | WorkflowFunction[..., Any],
+        digest: str,
+        run_id: str | None,
+    ) -> None:
+        self._name, self._digest, self._id = function.name, digest, run_id
+        self._script = Script(function.function, (*self.queues, self._name))
         self._called_ms = (test.unix_ns() if (test := stand_in()) else time.time_ns()) // 1_000_000
 
     async def finish(self, client: Client) -> Any:
         """Start or resume the run, and return its result."""
+        await self._script.register(client, self._graph)
         if self._id is not None:
-            return await self._finish(client, *await self._start(client, self._id))
+            try:
+                ref, existed = await self._start_own(client, self._id)
+            except OtherScriptError as error:
+                raise ValueError(str(error)) from None
+            return await self._finish(client, ref, existed)
+        foreign: set[str] = set()
+        while True:
+            with suppress(OtherScriptError):
+                return await self._finish_unnamed(client, foreign)
+
+    async def _finish_unnamed(self, client: Client, foreign: set[str]) -> Any:
         call = (type(self).__name__, *self.queues, self._name, self._digest)
         while True:
-            async with automatic_id(client, call) as (run_id, was_interrupted):
-                ref, existed = await self._start(client, run_id)
+            async with automatic_id(client, call, foreign) as (run_id, was_interrupted):
+                ref, existed = await self._start_own(client, run_id)
                 if was_interrupted and not existed:
                     notify(f"starting {self._name} again: its unfinished call has no recorded run")
                 state, ended_ms = await _ending(client, ref) if existed else ("", 0)
@@ -69,12 +88,28 @@ class Run(ABC):
                 {"id": run_id},
             )
 
+    async def _start_own(self, client: Client, run_id: str) -> tuple[Ref, bool]:
+        ref, existed = await self._start(client, run_id)
+        if not existed:
+            await self._script.started(client, ref, self._graph)
+            return ref, False
+        is_namesake = await belongs_to_namesake(client, ref, self._name, self.queues)
+        if other := "in another file" if is_namesake else await self._other_script(client, ref):
+            raise OtherScriptError(
+                f"id {run_id!r} belongs to {ref}, which a different function has started "
+                f"({other}): use a new id for this call of {self._name}. If you have moved or "
+                "renamed the code, remove the old copy, and list old task names in aliases="
+            )
+        return ref, True
+
+    async def _other_script(self, client: Client, ref: Ref) -> str:
+        """Describe the script that has started an existing run, unless it is this one."""
+        return await self._script.other_starter(client, ref, self._graph)
+
     def _completed(self, ref: Ref, age_ms: int) -> str:
         return f"an interrupted call of {self._name} ({ref}) completed {duration(age_ms)} ago"
 
     async def _finish(self, client: Client, ref: Ref, existed: bool, age_ms: int = 0) -> Any:
-        if existed and await belongs_to_namesake(client, ref, self._name, self.queues):
-            raise self._conflict(ref)
         retrier = Retrier(client, ref)
         if existed and await retrier.retry():
             notify(f"retrying {self._name} ({ref}), which failed earlier")
@@ -117,8 +152,8 @@ class _TaskRun(Run):
         if spec.idempotency_key and run_id not in (None, spec.idempotency_key):
             raise TypeError("id is the task's idempotency key: pass only one of them")
         digest = digest_of(function._signature.given(args, kwargs), spec.payload)
-        super().__init__(function.name, digest, run_id or spec.idempotency_key or None)
         self._function, self._spec, self.queues = function, spec, (spec.queue,)
+        super().__init__(function, digest, run_id or spec.idempotency_key or None)
 
     async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:
         # A conflict that is resolved here is not an error for the middleware to report.
@@ -166,7 +201,7 @@ class _WorkflowRun(Run):
     ) -> None:
         payload = function._payload(args, kwargs)
         digest = digest_of(function._signature.given(args, kwargs), payload)
-        super().__init__(function.name, digest, run_id)
+        super().__init__(function, digest, run_id)
         self._function, self._graph = function, function.definition.digest
         self._begin = partial(function.start, *args, **kwargs)
 
@@ -180,11 +215,19 @@ class _WorkflowRun(Run):
             if not await self._is_same_call(client, run_id):
                 raise self._conflict(ref) from None
             return ref, True
-        if handle.existed:
-            found = await client.workflows.get(run_id, without_nodes=True, omit_large=True)
-            if found.digest != self._graph:
-                notify(f"{ref} keeps the graph that it started with; a new id uses the edited one")
         return ref, handle.existed
+
+    async def _other_script(self, client: Client, ref: Ref) -> str:
+        graph = (await client.workflows.get(ref.id, without_nodes=True, omit_large=True)).digest
+        if graph == self._graph:
+            return await super()._other_script(client, ref)
+        known = tasks_in(self._function.definition.definition)
+        for one in self._function._registry or ():
+            known |= {(one.queue, name) for name in (one.name, *one.aliases)}
+        if other := await self._script.other_author(client, ref, graph, known):
+            return other
+        notify(f"{ref} keeps the graph that it started with; a new id uses the edited one")
+        return ""
 
     async def _is_same_call(self, client: Client, run_id: str) -> bool:
         """The input may differ only in the order of a set, which changes between processes."""

@@ -19,37 +19,56 @@ from coord.client import Client, PermissionDeniedError, TaskFailedError, Workflo
 _PREFIX: Final = "agentnode/runs/"
 
 
+class OtherScriptError(Exception):
+    """The run with an ID belongs to another script."""
+
+
 @asynccontextmanager
-async def automatic_id(client: Client, call: Sequence[str]) -> AsyncIterator[tuple[str, bool]]:
-    """Yield the ID of an interrupted run of this call and True, or else a new ID and False."""
-    namespace = client._discovery.access.credentials.namespace
-    folder = f"{namespace}/{_PREFIX}" if namespace else _PREFIX  # namespaces share one key space
+async def automatic_id(
+    client: Client, call: Sequence[str], foreign: set[str]
+) -> AsyncIterator[tuple[str, bool]]:
+    """Yield the ID of an interrupted run of this call and True, or else a new ID and False. If the
+    block raises OtherScriptError, the run is left to that script, and `foreign` remembers it."""
+    folder = folder_of(client, _PREFIX)
     prefix = f"{folder}{hashlib.sha256(ascii(call).encode()).hexdigest()[:24]}/"
     run_id = f"run-{uuid.uuid4().hex[:16]}"
     try:
-        key = await _claim(client, prefix, run_id)
+        key, earlier = await _claim(client, prefix, run_id, foreign)
     except PermissionDeniedError:
         notify(f"pass id= to make this run resumable, or allow this user to write {folder}*")
-        key = ""
+        key, earlier = "", b""
     if not key:
         yield run_id, False
         return
     try:
         yield key.removeprefix(prefix), key != prefix + run_id
+    except OtherScriptError:
+        foreign.add(key)
+        await client.kv.put(key, earlier)
+        raise
     except (TaskFailedError, WorkflowFailedError, ValueError):  # or the result has another type
         await client.kv.delete(key)
         raise
     await client.kv.delete(key)
 
 
-async def _claim(client: Client, prefix: str, new_id: str) -> str:
+def folder_of(client: Client, prefix: str) -> str:
+    """Return a prefix of keys for the client's namespace, since namespaces share one key space."""
+    namespace = client._discovery.access.credentials.namespace
+    return f"{namespace}/{prefix}" if namespace else prefix
+
+
+async def _claim(client: Client, prefix: str, new_id: str, foreign: set[str]) -> tuple[str, bytes]:
+    """Return the key of a run, and its previous value."""
     caller = f"{await client.open_session()} {own_process()}"
     for one in await client.kv.get_prefix(prefix):
+        if one.key.decode() in foreign:
+            continue
         is_free = one.value != caller.encode() and await _has_left(client, one.value.decode())
         if is_free and await client.kv.compare_and_set(one.key, one.mod_revision, caller):
-            return one.key.decode()
+            return one.key.decode(), one.value
     await client.kv.put(prefix + new_id, caller)
-    return prefix + new_id
+    return prefix + new_id, b""
 
 
 async def _has_left(client: Client, caller: str) -> bool:

@@ -57,7 +57,7 @@ async def test_calls_without_an_id_are_separate_runs(cluster, kind):
     assert await run(agent, functions[kind], 2) == 4
     assert await asyncio.gather(*[run(agent, functions[kind], 2) for _ in "ab"]) == [4, 4]
     assert calls == [2, 2, 2]
-    assert await cluster.client.kv.get_prefix("agentnode/") == []
+    assert await cluster.client.kv.get_prefix("agentnode/runs/") == []
 
 
 async def test_the_order_of_a_set_does_not_make_another_call(cluster):
@@ -273,7 +273,7 @@ async def test_a_call_without_an_id_starts_over_after_a_cancellation(cluster):
         (second,) = await other.tasks.approvals()
         await other.tasks.decide(second.task_id, "publish", approve=True)
         assert await running == "A"
-        assert await other.kv.get_prefix("agentnode/") == []
+        assert await other.kv.get_prefix("agentnode/runs/") == []
 
 
 @pytest.mark.parametrize("kind", ["task", "workflow"])
