@@ -12,6 +12,8 @@ import hashlib
 import inspect
 import re
 from collections.abc import Mapping, Sequence
+from math import inf
+from pathlib import PurePath
 from typing import Final
 
 from agentnode.base.declarations import Declaration
@@ -22,7 +24,7 @@ from agentnode.base.version import running_version
 from agentnode.handler.registry import Handler, Registry
 from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
-from coord.client.tasks.task_types import declare_types
+from coord.client.tasks.task_types import CONFLICT_REMEDY, declare_types
 from coord.common.records import dataclass
 from coord.pb import task_type_pb2 as pb
 
@@ -31,6 +33,7 @@ _OLD_CLUSTER_S: Final = 5.0
 _REFUSED_S: Final = 60.0
 _OLD_CLUSTER: Final = ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
 _MAX_DESCRIPTION_CHARS: Final = 4_000
+_MAX_PLACE_CHARS: Final = 200
 
 log = get_logger("agentnode.task_types")
 
@@ -43,13 +46,14 @@ class _Catalog:
     rates: Mapping[str, Rate]
     session_id: int = 0
     refusal: str = ""
+    recheck_at_s: float = inf  # when the cluster may know of more conflicts
 
 
 class TypeDeclarer:
     """Declares the handlers of a registry in a worker's queues."""
 
     def __init__(self, client: Client, registry: Registry | None, queues: Sequence[str]) -> None:
-        self.tried = asyncio.Event()  # each queue has had its first attempt
+        self.tried = asyncio.Event()  # the cluster has answered for each queue
         self._client, self._registry, self._queues = client, registry, queues
         self._connected = asyncio.Event()
 
@@ -64,7 +68,8 @@ class TypeDeclarer:
             while catalogs:
                 self._connected.clear()
                 waits = await asyncio.gather(*map(self._attempt, catalogs))
-                self.tried.set()
+                if _RETRY_S not in waits:  # otherwise a task could start without its options
+                    self.tried.set()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(filter(None, waits), default=None)):
                         await self._connected.wait()
@@ -75,10 +80,14 @@ class TypeDeclarer:
 
     async def _attempt(self, catalog: _Catalog) -> float:
         """Return after how many seconds to try again, or 0."""
+        now_s = asyncio.get_running_loop().time
         try:
             session_id = await self._client.open_session()
             if session_id != catalog.session_id:
-                await self._declare(catalog)
+                _note_conflicts(catalog, await self._declare(catalog), now_s())
+            elif now_s() >= catalog.recheck_at_s:
+                reply = await declare_types(self._client._core, _short(catalog.request))
+                _note_conflicts(catalog, reply, now_s())
         except CoordError as error:
             is_old = error.reason in _OLD_CLUSTER
             if is_worth_repeating(error) and not is_old:
@@ -92,16 +101,16 @@ class TypeDeclarer:
                 )
             return _OLD_CLUSTER_S if is_old else _REFUSED_S
         catalog.session_id = session_id
-        return 0
+        return 0 if catalog.recheck_at_s == inf else max(1.0, catalog.recheck_at_s - now_s())
 
-    async def _declare(self, catalog: _Catalog) -> None:
+    async def _declare(self, catalog: _Catalog) -> pb.DeclareTaskTypesResponse:
         core, whole = self._client._core, catalog.request
-        short = pb.DeclareTaskTypesRequest(queue=whole.queue, fingerprint=whole.fingerprint)
-        is_new = not (await declare_types(core, short)).declared
+        reply = await declare_types(core, _short(whole))
+        is_new = not (reply.declared or reply.known)
         for name, rate in catalog.rates.items():
             await self._define_rate(name, rate, is_new=is_new)
-        if not is_new:
-            return
+        if reply.declared:
+            return reply
         while True:
             try:
                 reply = await declare_types(core, whole)
@@ -115,6 +124,7 @@ class TypeDeclarer:
                 queue=whole.queue,
                 examples=list(reply.earlier_task_ids),
             )
+        return reply
 
     async def _define_rate(self, name: str, rate: Rate, *, is_new: bool) -> None:
         """Create a function's rate limit. Only a new build changes an existing one, so a restart
@@ -142,6 +152,26 @@ class TypeDeclarer:
             )
 
 
+def _short(whole: pb.DeclareTaskTypesRequest) -> pb.DeclareTaskTypesRequest:
+    return pb.DeclareTaskTypesRequest(
+        queue=whole.queue, fingerprint=whole.fingerprint, code=whole.code
+    )
+
+
+def _note_conflicts(catalog: _Catalog, reply: pb.DeclareTaskTypesResponse, now_s: float) -> None:
+    catalog.recheck_at_s = now_s + reply.recheck_ms / 1000 if reply.recheck_ms else inf
+    own = {one.name for one in catalog.request.types}
+    for one in reply.conflicts:
+        if one.name in own:
+            log.warning(
+                "a task type has different handlers, which run each other's tasks",
+                type=one.name,
+                queue=catalog.request.queue,
+                handlers=list(one.definitions),
+                remedy=CONFLICT_REMEDY,
+            )
+
+
 def _drop_refused(request: pb.DeclareTaskTypesRequest, error: CoordError) -> bool:
     """Remove what the cluster has refused, so that the other types still get their options. Return
     whether anything was removed."""
@@ -162,9 +192,10 @@ def _drop_documentation(one: pb.TaskType) -> None:
 
 
 async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]:
-    declared = []
+    declared, definitions = [], []
     for handler in registry:
         declared.append((handler, _declaration(handler)))
+        definitions.append(_definition(handler))
         await asyncio.sleep(0)  # a schema can take milliseconds
     catalogs, usual = [], registry.queues
     for queue in dict.fromkeys(queues):
@@ -182,9 +213,30 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
                 own.rate_limit = f"{handler.queue if own.unlisted else queue}/{handler.name}"
                 rates |= {} if own.unlisted else {own.rate_limit: one.rate}
         content = request.SerializeToString(deterministic=True) + repr(rates).encode()
-        request.fingerprint = hashlib.blake2b(content, digest_size=16).hexdigest()
+        # The code is separate, so that an edit alone does not reset a rate: see `_define_rate`.
+        request.fingerprint, request.code = _hash(content), _hash(repr(definitions).encode())
+        for own, definition in zip(request.types, definitions, strict=True):
+            own.definition = definition
         catalogs.append(_Catalog(request, rates))
     return catalogs
+
+
+def _hash(content: bytes) -> str:
+    return hashlib.blake2b(content, digest_size=16).hexdigest()
+
+
+def _definition(handler: Handler) -> str:
+    """Return "MODULE:FUNCTION@HASH", or "" if the function has no file. It is the same in every
+    directory, and whether the file is run or imported."""
+    try:
+        function = inspect.unwrap(handler.function)
+        scope, source = function.__globals__, inspect.getsource(function)
+        module = scope.get("__package__"), PurePath(scope["__file__"]).stem
+        place = f"{'.'.join(filter(None, module))}:{function.__name__}"
+    except Exception:  # the file may have been replaced since it was imported
+        return ""
+    text = "".join(source.split()).encode(errors="replace")
+    return f"{ascii(place)[1:-1][:_MAX_PLACE_CHARS]}@{_hash(text)[:8]}"
 
 
 def _declaration(handler: Handler) -> Declaration:

@@ -47,7 +47,7 @@ class ArgumentOption(_message.Message):
     def __init__(self, option: _Optional[str] = ..., path: _Optional[_Iterable[_Union[ArgumentStep, _Mapping]]] = ..., is_uuid: bool = ..., spellings: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TaskType(_message.Message):
-    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted")
+    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -58,6 +58,7 @@ class TaskType(_message.Message):
     FROM_ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     UNLISTED_FIELD_NUMBER: _ClassVar[int]
+    DEFINITION_FIELD_NUMBER: _ClassVar[int]
     name: str
     aliases: _containers.RepeatedScalarFieldContainer[str]
     description: str
@@ -68,45 +69,64 @@ class TaskType(_message.Message):
     from_arguments: _containers.RepeatedCompositeFieldContainer[ArgumentOption]
     rate_limit: str
     unlisted: bool
-    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: bool = ...) -> None: ...
+    definition: str
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: bool = ..., definition: _Optional[str] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
-    __slots__ = ("header", "queue", "version", "fingerprint", "types")
+    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     TYPES_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     queue: str
     version: str
     fingerprint: str
     types: _containers.RepeatedCompositeFieldContainer[TaskType]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ...) -> None: ...
+    code: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ...) -> None: ...
+
+class TaskTypeConflict(_message.Message):
+    __slots__ = ("name", "definitions")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DEFINITIONS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    definitions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., definitions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeclareTaskTypesResponse(_message.Message):
-    __slots__ = ("header", "declared", "earlier_task_ids")
+    __slots__ = ("header", "declared", "earlier_task_ids", "known", "conflicts", "recheck_ms")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     DECLARED_FIELD_NUMBER: _ClassVar[int]
     EARLIER_TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
+    CONFLICTS_FIELD_NUMBER: _ClassVar[int]
+    RECHECK_MS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     declared: bool
     earlier_task_ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., declared: bool = ..., earlier_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    known: bool
+    conflicts: _containers.RepeatedCompositeFieldContainer[TaskTypeConflict]
+    recheck_ms: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., declared: bool = ..., earlier_task_ids: _Optional[_Iterable[str]] = ..., known: bool = ..., conflicts: _Optional[_Iterable[_Union[TaskTypeConflict, _Mapping]]] = ..., recheck_ms: _Optional[int] = ...) -> None: ...
 
 class TaskTypeInfo(_message.Message):
-    __slots__ = ("queue", "version", "type", "workers", "current")
+    __slots__ = ("queue", "version", "type", "workers", "current", "conflicts")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     CURRENT_FIELD_NUMBER: _ClassVar[int]
+    CONFLICTS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     version: str
     type: TaskType
     workers: int
     current: bool
-    def __init__(self, queue: _Optional[str] = ..., version: _Optional[str] = ..., type: _Optional[_Union[TaskType, _Mapping]] = ..., workers: _Optional[int] = ..., current: bool = ...) -> None: ...
+    conflicts: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, queue: _Optional[str] = ..., version: _Optional[str] = ..., type: _Optional[_Union[TaskType, _Mapping]] = ..., workers: _Optional[int] = ..., current: bool = ..., conflicts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTaskTypesRequest(_message.Message):
     __slots__ = ("header", "queue", "limit", "after_queue", "after_name", "after_version")

@@ -117,6 +117,7 @@ class StoredOptions(NamedTuple):
 
     {stored_fields}
     debounce_user: int = 0  # the revision that created the submitter of a debounced task
+    early: int = 0  # see `coord.core.tasks.declared.early`
 
 def sets_stored_options(spec: TaskSpec) -> bool:
     """Return whether a spec sets any field of `StoredOptions`. Most do not."""

@@ -1454,6 +1454,10 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
     first += DECLARER_FIELDS
+    coded = task_type_pb2.DeclareTaskTypesRequest(header=HEADER, queue="q", code="c")
+    coded.types.add(name="t", definition="m:t@1")
+    defined = declared.TaskType("t", TaskSpec("", b""), definition="m:t@1")
+    first += [(K.DECLARE_TASK_TYPES, coded, DeclareTaskTypes("q", "", "", (defined,), "c"))]
     paused = task_pb2.HeartbeatRequest(header=HEADER)
     paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)
     first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]

@@ -15,7 +15,7 @@ from coord.cli.output import Column, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Client, CoordError, TaskType
-from coord.client.tasks.task_types import options_shown, type_warnings
+from coord.client.tasks.task_types import conflict_warning, options_shown, type_warnings
 from coord.workflow.problems import did_you_mean
 
 _LOOKUP_MS: Final = 2_000
@@ -66,6 +66,8 @@ async def types(
             for one in found
         ]
         cli.out.table(_COLUMNS, rows, "No task types. Workers declare them when they start.")
+    for warning in dict.fromkeys(conflict_warning(one) for one in found if one.conflicts):
+        note(f"warning: {warning}")
     show_age(allowed)
 
 

@@ -28,6 +28,9 @@ LIST_TYPES = ClientMethod(
     _SERVICE + "List", pb.ListTaskTypesRequest, pb.ListTaskTypesResponse, alone=True
 )
 _LOOKUP_MS: Final = 2_000
+CONFLICT_REMEDY: Final = (
+    'If they belong to different applications, give each its own queue with Agent(queue="...")'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,7 @@ class TaskType:
     from_arguments: Mapping[str, str]  # such as {"concurrency_key": "order.account"}
     payload_schema: Mapping[str, Any] | None  # a JSON Schema; None for bytes, or if unknown
     result_schema: Mapping[str, Any] | None
+    conflicts: tuple[str, ...] = ()  # its handlers, if they seem to belong to several applications
 
 
 async def declare_types(
@@ -90,6 +94,7 @@ def _type_from(info: pb.TaskTypeInfo) -> TaskType:
         from_arguments=paths,
         payload_schema=_schema(one.payload_schema),
         result_schema=_schema(one.result_schema),
+        conflicts=tuple(info.conflicts),
     )
 
 
@@ -110,6 +115,14 @@ def options_shown(one: TaskType) -> dict[str, str]:
         else:
             shown[name] = ", ".join(value) if isinstance(value, tuple) else str(value)
     return dict(sorted(shown.items()))
+
+
+def conflict_warning(one: TaskType) -> str:
+    """Return the warning about a type with `conflicts`."""
+    return (
+        f"task type {one.name!r} in queue {one.queue!r} has different handlers "
+        f"({', '.join(one.conflicts)}), which run each other's tasks. {CONFLICT_REMEDY}"
+    )
 
 
 def _undeclared(types: Sequence[TaskType], queue: str, name: str) -> str:
@@ -141,4 +154,6 @@ async def type_warnings(
                 with suppress(CoordError):  # the caller may be restricted to its own queues
                     types = await read(timeout_ms=_LOOKUP_MS)
                 warnings.append(_undeclared(types, queue, name))
+            shared = [one for one in types if (one.queue, one.name) == (queue, name)]
+            warnings += [conflict_warning(one) for one in shared[:1] if one.conflicts]
     return [one for one in warnings if one]

@@ -30,6 +30,8 @@ class Cause(IntEnum):
     WORKFLOW_STOPPED = 11
     PARENT_CANCELLED = 12  # the task with this serial
     HEDGE_LOST = 13  # to the copy with this serial
+    ARGUMENTS_UNREAD = 14  # see `coord.core.tasks.declared.catching_up`
+    OPTIONS_REFUSED = 15
 
 
 _TOTAL_TIMEOUT: Final = "total time-out"
@@ -47,6 +49,14 @@ _STORED: Final = {
     Cause.HEDGE_LOST: "its copy t{} finished first",
     Cause.PARENT_CANCELLED: "its parent t{} was cancelled",
     Cause.MADE_WAY: "it made way for task t{}, which has the same concurrency key",
+    Cause.ARGUMENTS_UNREAD: (
+        "it was submitted before its type was declared, and the declared keys or labels cannot be "
+        "read from its arguments now: submit it again, or retry it to run without them"
+    ),
+    Cause.OPTIONS_REFUSED: (
+        "it was submitted before its type was declared, and cannot have the declared options: "
+        "create any missing limit and retry it, or submit it again to see the reason"
+    ),
 }
 _SHOWN: Final = {
     **_STORED,

@@ -15,6 +15,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.table import Row
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.spec import TaskSpec
 
 MAP_ITEM_US: Final = 2  # the cost of one item for a map
 
@@ -171,6 +172,13 @@ class Flows(Protocol):
 
     def unpin(self, task: Task, version: str, count: int) -> None:
         """Undo a `pin` that has returned `count`."""
+        ...
+
+    def with_declared(
+        self, ctx: Context, task: Task, spec: TaskSpec, reads: bool
+    ) -> TaskSpec | Rejected:
+        """Return the `spec` of a task with its declared options: only the fixed ones, unless it
+        `reads` its arguments."""
         ...
 
     def digest_of_input(self, ctx: Context, task: Task) -> bytes:

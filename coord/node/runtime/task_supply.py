@@ -30,6 +30,7 @@ from coord.core.scheduling.needs import Demands
 from coord.core.scheduling.policies import FIRST_COME
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
+from coord.core.tasks.commands.claim import assigns_tasks
 from coord.core.tasks.commands.match import largest_of
 from coord.core.tasks.queues.records import Queue
 from coord.node.runtime.claim_queue import Gang, Kind, Survey
@@ -57,9 +58,9 @@ class TaskSupply:
         known = state.queues.get(queue)
         if self._gangs:
             self._gangs.pop(queue, None)
-        if known is None or known.paused or known.deleting or not len(known.ready):
+        if known is None or not len(known.ready):
             return _NOTHING
-        if state.ctx.on_hold:
+        if not assigns_tasks(state.ctx, state.task_tables, known):
             return _NOTHING
         only, chooses = known.ready.only, known.placement != FIRST_COME
         if only is not None:
@@ -121,9 +122,9 @@ class TaskSupply:
         """See `Supply.pinned`."""
         state = self._state_machine.state
         known = state.queues.get(queue)
-        if known is None or known.paused or known.deleting or not known.ready.pins:
+        if known is None or not known.ready.pins:
             return 0
-        if state.ctx.on_hold:
+        if not assigns_tasks(state.ctx, state.task_tables, known):
             return 0
         tables, at, ready = _tables(state), self._now(state), known.ready
         return sum(

@@ -11,7 +11,9 @@ from coord.core.base.refusal import Reason
 from coord.core.batch import Batch
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
+from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.sessions.commands import CloseSession
+from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.declared.records import (
     NO_OPTIONS,
@@ -96,3 +98,23 @@ def test_invalid_types_are_refused():
     ]:
         command = replace(build(1), types=(TaskType("t", NO_OPTIONS)._replace(**change),))
         assert join(machine, command)[1].reason in (Reason.INVALID_ARGUMENT, Reason.TOO_LARGE)
+
+
+@pytest.mark.parametrize("strategy", [Strategy.REPLACE, Strategy.CANCEL_OLDEST])
+def test_catching_up_holds_the_queue_survives_snapshots_and_spares_newer_tasks(strategy):
+    machine, spec = new_machine(), TaskSpec("q", b"", type="t")
+    do(machine, SubmitTasks([spec] * 300))
+    needs = Needs(concurrency_key="k", concurrency_limit=1, concurrency_strategy=int(strategy))
+    keyed = TaskType("t", replace(NO_OPTIONS, needs=needs))
+    session, _ = join(machine, replace(build(1), types=(keyed,)))
+    newest = do(machine, SubmitTasks([spec])).tasks[0][1]
+    assert do(machine, ClaimTasks(("q",), 9, 5_000), session).tasks == ()
+    while machine.has_chores:
+        check_state(machine.state)
+        view, rows = machine.freeze(), []
+        while (some := view.next_rows(1_000)) is not None:
+            rows += some
+        machine = Machine.from_rows(rows)
+        machine.apply(Batch(machine.now_ms, 0, []))
+    assert not machine.state.tasks[newest].finished
+    assert len(do(machine, ClaimTasks(("q",), 9, 5_000), session).tasks) == 1

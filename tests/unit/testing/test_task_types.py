@@ -125,10 +125,10 @@ async def test_without_shares_the_newest_version_with_workers_decides(cluster):
 
 async def test_a_repeated_submit_survives_changed_declarations(cluster):
     submit = partial(cluster.client.tasks.submit, "q", b"1.5", type="job", delay_ms=60_000)
-    early = await submit(idempotency_key="early")
+    await submit(idempotency_key="early")
     with capture_logs() as logs:
         await deploy(cluster, 1)
-    assert [one["examples"] for one in warnings(logs)] == [[early.task_id]]
+    assert not warnings(logs)
     await submit(idempotency_key="late")
     await deploy(cluster, 2, fairness=key("user"))
     for name in "early", "late":
@@ -203,6 +203,16 @@ async def test_a_worker_warns_and_runs_until_the_level_is_raised(monkeypatch):
         await cluster.client.cluster.raise_level(9)
         await cluster.advance(6)
         assert (await submitted(cluster)).priority == 1
+
+
+async def test_a_worker_warns_about_tasks_that_came_before_it_at_level_9(monkeypatch):
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
+    async with checked_cluster() as cluster:
+        early = await cluster.client.tasks.submit("q", b"1", type="job", delay_ms=60_000)
+        with capture_logs() as logs:
+            await deploy(cluster, 1)
+        assert [one["examples"] for one in warnings(logs)] == [[early.task_id]]
+        assert (await cluster.client.tasks.get(early.task_id)).spec.priority == 0
 
 
 async def test_a_declaration_widens_no_rights():

@@ -21,6 +21,7 @@ from coord.core.tasks import legacy
 from coord.core.tasks.attempts.leases import time_out_waiting
 from coord.core.tasks.attempts.suspension import halt_at_claim, is_halted
 from coord.core.tasks.commands.shared import LIMIT_KEY_US
+from coord.core.tasks.declared.early import awaits_options
 from coord.core.tasks.queues.ranks import view_for
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
@@ -97,7 +98,7 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
     for queue in command.queues:
         name = ctx.name(queue)
         known = tables.queues.get(name)
-        if known is None or known.paused or known.deleting or ctx.on_hold:
+        if known is None or not assigns_tasks(ctx, tables, known):
             continue
         if len(claimed) == command.max_tasks:
             break
@@ -111,9 +112,11 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
                 if not end_overdue(ctx, tables, task):
                     break
                 continue
-            may_hit = task.cache_key and tables.cache.awaits_offer(task)
-            if may_hit or is_halted(tables, task) or (has_versions and late_version(tables, task)):
-                if may_hit or not _divert(ctx, tables, task):
+            waits = (task.cache_key and tables.cache.awaits_offer(task)) or (
+                task.options.early and awaits_options(tables, task)
+            )
+            if waits or is_halted(tables, task) or (has_versions and late_version(tables, task)):
+                if waits or not _divert(ctx, tables, task):
                     break
                 continue
             room -= claim_size(ctx.level, tables, task)
@@ -123,6 +126,11 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
         if picker.is_held:  # slots that a gang waits for do not go to queues that come later
             break
     return Claimed(tuple(claimed))
+
+
+def assigns_tasks(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
+    """Return whether workers can claim tasks from a queue."""
+    return not (queue.paused or queue.deleting or ctx.on_hold or tables.declared.holds(queue.name))
 
 
 def _divert(ctx: Context, tables: TaskTables, task: Task) -> bool:

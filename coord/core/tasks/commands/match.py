@@ -37,12 +37,14 @@ from coord.core.tasks.commands.claim import (
     Claimed,
     ClaimTasks,
     HandedOut,
+    assigns_tasks,
     claim_size,
     end_overdue,
     hand_out,
     validate_claim,
 )
 from coord.core.tasks.commands.shared import named_queue, queue_in
+from coord.core.tasks.declared.early import awaits_options
 from coord.core.tasks.legacy import CALLER_FIRST_LEVEL, claim_digest
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import serial_of_rank
@@ -102,7 +104,7 @@ def _match(ctx: Context, tables: TaskTables, command: MatchTasks) -> Matched:
     name = ctx.name(command.queue)
     guests = _enter_all(ctx, tables, command.claims, name)
     queue = tables.queues.get(name)
-    if queue is not None and not queue.paused and not queue.deleting and not ctx.on_hold:
+    if queue is not None and assigns_tasks(ctx, tables, queue):
         distinct = list(dict.fromkeys(guests))
         _Match(ctx, tables, tables.queues.edit(name), distinct).run()
     return Matched(tuple([_answer(ctx, tables, guest) for guest in guests]))
@@ -275,6 +277,8 @@ class _Match:
             return end_overdue(self._ctx, self._tables, task)
         if task.cache_key and self._tables.cache.awaits_offer(task):
             return False
+        if awaits_options(self._tables, task):
+            return False
         if is_halted(self._tables, task):
             return halt_at_claim(self._ctx, self._tables, task)
         if self._tables.scheduling.versions.exist and (version := late_version(self._tables, task)):
@@ -311,6 +315,8 @@ class _Match:
         tasks = [self._tables.tasks[serial_of_rank(rank)] for rank in ranks]
         if not tasks or any(is_overdue(self._ctx, task) for task in tasks):
             return False  # their timers end them
+        if any(awaits_options(self._tables, task) for task in tasks):
+            return False
         largest = largest_of(self._ctx.level, self._tables, ranks)
         rooms = {seat.position: self._room(seat, gang, largest) for seat in self._seats}
         if sum(rooms.values()) < len(tasks):

@@ -18,10 +18,12 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_required
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
-from coord.core.domain import CommandSpec, Domain, Holding, under_way
+from coord.core.domain import Chore, CommandSpec, Domain, Holding, Trim, under_way
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
-from coord.core.tasks.declared.records import Catalog, TaskType, size_of_types
+from coord.core.tasks.declared.catching_up import catch_up
+from coord.core.tasks.declared.early import EARLY_LEVEL
+from coord.core.tasks.declared.records import DEFINITIONS_LEVEL, Catalog, TaskType, size_of_types
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
@@ -56,6 +58,12 @@ class DeclareTaskTypes:
     version: str
     fingerprint: str
     types: tuple[TaskType, ...] = ()
+    code: str = ""
+
+    @property
+    def build(self) -> str:
+        """The last part of its `CatalogKey`."""
+        return f"{self.fingerprint}/{self.code}" if self.code else self.fingerprint
 
 
 class TypesDeclared(NamedTuple):
@@ -70,6 +78,7 @@ def _validate(command: DeclareTaskTypes, level: int) -> Rejected | None:
         validate_name("queue", command.queue)
         or validate_name("version", command.version, empty_allowed=True)
         or validate_name("fingerprint", command.fingerprint)
+        or validate_name("code", command.code, empty_allowed=True)
         or (check_items("types", command.types, check_type) if command.types else None)
     )
     if refused is not None:
@@ -87,7 +96,7 @@ def _declare(
     if not ctx.session_id:
         return session_required("declaring_task_types")
     declared, queue = tables.declared, ctx.name(command.queue)
-    key, declarer = (*queue, command.fingerprint), (ctx.session_id, command.queue)
+    key, declarer = (*queue, command.build), (ctx.session_id, command.queue)
     if declared.declarers.get(declarer) == key:
         return TypesDeclared(declared=True)
     earlier: tuple[str, ...] = ()
@@ -97,7 +106,10 @@ def _declare(
         size = size_of_types(command.types)
         if refused := _make_room(ctx, tables, queue, size):
             return refused
-        earlier = _earlier_tasks(tables, queue, command.types)
+        new = _new_names(tables, queue, command.types)
+        earlier = _earlier_tasks(tables, queue, new)
+        if new and ctx.level >= EARLY_LEVEL and _has_waiting_tasks(tables, queue):
+            declared.catch_up(queue, 0)
         declared.catalogs.insert(key, Catalog(key, command.version, command.types, size=size))
         declared.index(declared.catalogs[key])
     catalog = declared.catalogs.edit(key)
@@ -190,17 +202,26 @@ def _unused(tables: TypeTables, catalogs: Iterable[Catalog]) -> list[Catalog]:
     return sorted(found, key=precedence, reverse=True)
 
 
-def _earlier_tasks(tables: TypeTables, queue: Name, types: tuple[TaskType, ...]) -> tuple[str, ...]:
-    """Return some recent tasks that have missed the options of a type that is new."""
+def _new_names(tables: TypeTables, queue: Name, types: tuple[TaskType, ...]) -> set[str]:
+    """Return the names that get options for the first time."""
     names = [name for one in types if one.has_options for name in (one.name, *one.aliases)]
-    new = {name for name in names if tables.declared.find(queue, name) is None}
+    return {name for name in names if tables.declared.find(queue, name) is None}
+
+
+def _has_waiting_tasks(tables: TypeTables, queue: Name) -> bool:
+    found = tables.tasks.queues.get(queue)
+    return found is not None and len(found.ready) + len(found.scheduled) > 0
+
+
+def _earlier_tasks(tables: TypeTables, queue: Name, new: set[str]) -> tuple[str, ...]:
+    """Return some recent tasks that have missed the options of a new type, and cannot catch up."""
     tasks = tables.tasks.tasks
     recent = tasks.records(islice(tasks.keys_between(reverse=True), _TASKS_EXAMINED if new else 0))
     found = [
         task_id_of(task.serial)
         for task in recent
         if task.type in new and task.queue == queue and not task.options.payload_form
-        if not task.finished
+        if not task.finished and (task.token or not task.options.early)
     ]
     return tuple(found[:_TASKS_REPORTED])
 
@@ -214,7 +235,7 @@ def _queues(state: State, namespace: str, command: DeclareTaskTypes) -> Iterable
 
 
 def _limits(state: State, namespace: str, command: DeclareTaskTypes) -> Iterable[Span]:
-    known = state.task_tables.declared.catalogs.get((namespace, command.queue, command.fingerprint))
+    known = state.task_tables.declared.catalogs.get((namespace, command.queue, command.build))
     return {only(name) for one in (known or command).types for name in one.limits}
 
 
@@ -232,6 +253,11 @@ def _has_types(command: DeclareTaskTypes) -> bool:
     return bool(command.types)
 
 
+def _without_definitions(command: DeclareTaskTypes) -> None:
+    command.types = tuple([one._replace(definition="") for one in command.types])
+    command.code = ""
+
+
 DECLARE: Final = CommandSpec(
     DeclareTaskTypes,
     _declare,
@@ -245,11 +271,20 @@ DECLARE: Final = CommandSpec(
     cost=_cost,
     grows=_has_types,
     continues=under_way,
+    trims=(Trim(DEFINITIONS_LEVEL, _without_definitions, optional=True),),
 )
 
 
 def _size(tables: TypeTables) -> int:
     return tables.declared.size + tables.declared.declarers.size * _DECLARER_BYTES
+
+
+def _is_catching_up(tables: TypeTables) -> bool:
+    return tables.declared.catching_up.size > 0
+
+
+def _catch_up(ctx: Context, tables: TypeTables, max_steps: int) -> int:
+    return catch_up(ctx, tables.tasks, max_steps)
 
 
 def _rebuild(ctx: Context, tables: TypeTables) -> None:
@@ -287,5 +322,6 @@ TASK_TYPES: Final = Domain(
     check=_check,
     size=_size,
     replies={177: ReplyKind(TypesDeclared)},
+    chore=Chore(8, _is_catching_up, _catch_up),
     holdings={DECLARATION: Holding(_withdraw, by_key=True)},
 )

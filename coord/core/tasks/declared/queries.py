@@ -6,6 +6,7 @@ from coord.common.records import NamedTuple
 from coord.core.base.names import Name, end_of
 from coord.core.base.paging import Step
 from coord.core.state import State
+from coord.core.tasks.declared.conflicts import conflicts_in
 from coord.core.tasks.declared.records import TaskType
 
 Cursor = tuple[str, str, str]
@@ -20,6 +21,7 @@ class TypeInfo(NamedTuple):
     type: TaskType
     workers: int
     current: bool
+    conflicts: tuple[str, ...] = ()
 
 
 def type_step(state: State, namespace: str, only_queue: str, count: int, after: Cursor) -> Step:
@@ -34,7 +36,12 @@ def type_step(state: State, namespace: str, only_queue: str, count: int, after: 
         for name in sorted(names):
             if len(found) < count and (queue[1], name) >= after[:2]:
                 found += [one for one in _versions(state, queue, name) if _cursor(one) > after]
-        if page := found[:count]:
+        if found:
+            conflicts = conflicts_in(declared.ranked[queue], state.now_ms).definitions
+            page = [
+                one._replace(conflicts=tuple(conflicts.get(one.type.name, ())))
+                for one in found[:count]
+            ]
             return Step(tuple(page), _cursor(page[-1]), done=False)
     return Step((), after, done=True)
 

@@ -12,6 +12,7 @@ from coord.core.scheduling.needs import decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
 
 TYPES_LEVEL: Final = 9
+DEFINITIONS_LEVEL: Final = 10
 NO_OPTIONS: Final = TaskSpec("", b"")
 UNDECLARABLE: Final = ("queue", "type", "payload", "payload_form", "idempotency_key")
 _NOT_SCALARS: Final = (*UNDECLARABLE, "labels", "needs")
@@ -20,7 +21,7 @@ _SCALARS: Final[tuple[str, ...]] = tuple(
 )
 
 CatalogKey = tuple[str, str, str]
-"""A namespace, a queue and a fingerprint."""
+"""A namespace, a queue and a fingerprint, followed by "/" and the code if that is known."""
 
 
 class Parameter(NamedTuple):
@@ -73,6 +74,7 @@ class TaskType(NamedTuple):
     payload_schema: str = ""
     result_schema: str = ""
     unlisted: bool = False
+    definition: str = ""  # from DEFINITIONS_LEVEL on
 
     @property
     def has_options(self) -> bool:
@@ -132,7 +134,8 @@ def _type_row(one: TaskType) -> Row:
     spec = one.options
     needs = None if spec.needs is None else encode_needs(spec.needs)
     options = _tuples((scalars_of(spec), sorted(spec.labels.items()), needs))
-    return (one.name, options, _tuples(one.binding), *one[3:])
+    row = (one.name, options, _tuples(one.binding), *one[3:])
+    return row if one.definition else row[:-1]
 
 
 def _type_in(row: GivenRow) -> TaskType:

@@ -31,7 +31,16 @@ DeclarerKey = tuple[int, str]
 class Declarations:
     """The task types of all namespaces."""
 
-    __slots__ = ("_versions", "affected", "catalogs", "declarers", "queues", "ranked", "size")
+    __slots__ = (
+        "_versions",
+        "affected",
+        "catalogs",
+        "catching_up",
+        "declarers",
+        "queues",
+        "ranked",
+        "size",
+    )
 
     def __init__(self, versions: Versions) -> None:
         self._versions = versions
@@ -40,6 +49,10 @@ class Declarations:
         )
         self.declarers: Table[DeclarerKey, CatalogKey] = Table(
             "type_declarers", _encode_declarer, _decode_declarer, place=721
+        )
+        # The queues whose early tasks are getting their options, each with the next serial.
+        self.catching_up: Table[Name, int] = Table(
+            "type_catch_ups", _encode_catch_up, _decode_catch_up, place=722
         )
         # ---- derived
         self.ranked: dict[Name, list[Catalog]] = {}  # by queue, in order of precedence
@@ -50,7 +63,17 @@ class Declarations:
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.catalogs, self.declarers]
+        return [self.catalogs, self.declarers, self.catching_up]
+
+    def catch_up(self, queue: Name, serial: int) -> None:
+        """Have the early tasks of a queue get their options, from this serial on."""
+        if queue in self.catching_up:
+            serial = min(serial, self.catching_up.remove(queue))
+        self.catching_up.insert(queue, serial)
+
+    def holds(self, queue: Name) -> bool:
+        """Return whether a queue assigns no tasks, because it is catching up."""
+        return self.catching_up.size > 0 and queue in self.catching_up
 
     def affects(self, namespace: str, specs: list[TaskSpec]) -> bool:
         """Return whether any task may get declared options. This is on the path of every submit."""
@@ -131,3 +154,11 @@ def _encode_declarer(key: DeclarerKey, catalog: CatalogKey) -> Row:
 
 def _decode_declarer(row: GivenRow) -> tuple[DeclarerKey, CatalogKey]:
     return (row[0], row[2]), (row[1], row[2], row[3])
+
+
+def _encode_catch_up(queue: Name, serial: int) -> Row:
+    return (*queue, serial)
+
+
+def _decode_catch_up(row: GivenRow) -> tuple[Name, int]:
+    return (row[0], row[1]), row[2]

@@ -19,6 +19,7 @@ from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.cache.hits import look_up, offer
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.declared.early import EARLY_LEVEL, marked_if_early
 from coord.core.tasks.lifecycle.debouncing import join_burst, supersede
 from coord.core.tasks.lifecycle.ending import cancel, enter_finished, lose_hedge
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
@@ -65,7 +66,9 @@ def create_task(
 ) -> int:
     """Create a task and return its serial, which is the next revision. With the strategy `REPLACE`,
     it cancels at most `replaced` waiting tasks."""
-    options = _options_of(ctx, tables, spec)
+    options = options_of(ctx, tables, spec)
+    if not spec.payload_form and ctx.level >= EARLY_LEVEL:
+        options = marked_if_early(ctx, tables, queue.name, spec, needs, origin, options)
     now_ms = ctx.now_ms
     serial = ctx.revision + 1  # which the task is about to take
     task = Task(
@@ -109,17 +112,34 @@ def create_task(
         wait_or_ready(ctx, tables, queue, task, ready_at_ms)
         lose_hedge(ctx, tables, task, winner)
         return serial
-    if options.cache_ms and _try_cache(ctx, tables, queue, task, origin):
-        return serial
+    enter_queue(ctx, tables, queue, task, ready_at_ms, older, replaced, origin)
+    return serial
+
+
+def enter_queue(
+    ctx: Context,
+    tables: TaskTables,
+    queue: Queue,
+    task: Task,
+    ready_at_ms: int,
+    older: list[int] | None,
+    replaced: int,
+    origin: Origin | None,
+) -> None:
+    """Apply the cache and the strategy of its key to a task that is in no index and has never
+    started. It supersedes the `older` tasks of its burst."""
+    needs = task.needs
+    is_untried = task.options.cache_ms and not task.cache_key
+    if is_untried and _try_cache(ctx, tables, queue, task, origin):
+        return
     if needs is not None and needs.concurrency_strategy:
         _enter_by_strategy(ctx, tables, queue, task, needs, ready_at_ms, replaced)
     else:
         wait_or_ready(ctx, tables, queue, task, ready_at_ms)
     if older:
-        supersede(ctx, tables, queue, older, serial)
+        supersede(ctx, tables, queue, older, task.serial)
     if ctx.level:
         drop_surplus(ctx, tables, queue)
-    return serial
 
 
 def _try_cache(
@@ -133,7 +153,7 @@ def _try_cache(
     return look_up(ctx, tables, queue, task, hedged=hedged, later=later)
 
 
-def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> StoredOptions:
+def options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> StoredOptions:
     """Return the options that a task stores, adjusted where one depends on something else."""
     if not sets_stored_options(spec):
         return _DEFAULTS if ctx.level else _LEVEL_0_DEFAULTS
@@ -179,6 +199,8 @@ def _enter_by_strategy(
         leaving = [keyed.oldest(key)]
     wait_or_ready(ctx, tables, queue, task, ready_at_ms)
     for serial in leaving:
+        if serial > task.serial:  # it has got its key late, and must not cancel newer work
+            break
         old = tables.tasks.edit(serial)
         note_cause(ctx, old, Cause.MADE_WAY, task.serial)
         cancel(ctx, tables, queue, old)

@@ -46,9 +46,10 @@ def join_burst(
     due stays, or steady submits would keep sending the work to the back of a busy queue. A task
     that has received a signal stays too, because the signal would be lost with it."""
     assert task.needs is not None
-    user = 0 if ctx.caller is None else ctx.caller.since
+    user = task.options.debounce_user if ctx.caller is None else ctx.caller.since
     burst = queue.keyed.bursts.get(burst_name(task.type, task.needs, user), ())
-    older = [one for one in islice(burst, at_most + 1) if not tables.tasks[one].journal_size]
+    older = [one for one in islice(burst, at_most + 1) if one < task.serial]
+    older = [one for one in older if not tables.tasks[one].journal_size]
     if older and tables.tasks[older[0]].ready_at_ms <= ctx.now_ms:
         del older[0]
     quiet_ms, left_ms = task.options.debounce_ms, task.options.debounce_max_wait_ms

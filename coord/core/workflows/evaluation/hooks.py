@@ -10,7 +10,9 @@ from coord.core.base.refusal import Rejected
 from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
+from coord.core.workflows.data.declared import declared_task
 from coord.core.workflows.data.digests import digest_of_input, may_have_used_board
 from coord.core.workflows.data.inputs import input_size
 from coord.core.workflows.definitions.model import Child
@@ -206,6 +208,16 @@ class Hooks:
     def _workflow_of(self, task: Task) -> Workflow:
         assert task.flow is not None
         return self._tables.workflows[task.flow.workflow]
+
+    def with_declared(
+        self, ctx: Context, task: Task, spec: TaskSpec, reads: bool
+    ) -> TaskSpec | Rejected:
+        """Return the `spec` of a task with its declared options."""
+        assert task.flow is not None
+        tables, (serial, place, number) = self._tables, task.flow
+        has_input = reads and not is_handler(task)
+        unit = (place, tables.nodes[serial, place], number) if has_input else None
+        return declared_task(ctx, tables, tables.workflows[serial], spec, unit)
 
     def digest_of_input(self, ctx: Context, task: Task) -> bytes:
         """Return the digest of what a new task works on; b"" if it cannot use the result cache."""

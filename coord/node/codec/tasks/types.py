@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.limits import LIMITS
 from coord.core.tasks.computed import CONCURRENCY
 from coord.core.tasks.declared.commands import DeclareTaskTypes, TypesDeclared
+from coord.core.tasks.declared.conflicts import conflicts_in
 from coord.core.tasks.declared.records import (
     TYPES_LEVEL,
     ArgumentOption,
@@ -17,6 +18,7 @@ from coord.core.tasks.declared.records import (
     TaskType,
     scalars_of,
 )
+from coord.node.codec.lookup import Lookup
 from coord.node.codec.row import Counted, Kind, row_of
 from coord.node.codec.scheduling import needs_message
 from coord.node.codec.tasks.specs import spec_in
@@ -31,7 +33,23 @@ class TaskTypeKind(Kind):
 
 
 def _declare(m: pb.DeclareTaskTypesRequest) -> DeclareTaskTypes:
-    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, tuple(map(_type_in, m.types)))
+    types = tuple(map(_type_in, m.types))
+    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code)
+
+
+def _declared(
+    command: DeclareTaskTypes, reply: TypesDeclared, lookup: Lookup
+) -> pb.DeclareTaskTypesResponse:
+    state = lookup.state
+    catalogs = state.task_tables.declared.ranked.get((lookup.namespace, command.queue), [])
+    conflicts, recheck_ms = conflicts_in(catalogs, state.now_ms)
+    return pb.DeclareTaskTypesResponse(
+        declared=reply.declared,
+        earlier_task_ids=reply.earlier_task_ids,
+        known=command.fingerprint in [one.key[2].partition("/")[0] for one in catalogs],
+        conflicts=[pb.TaskTypeConflict(name=at, definitions=conflicts[at]) for at in conflicts],
+        recheck_ms=recheck_ms,
+    )
 
 
 def _type_in(m: pb.TaskType) -> TaskType:
@@ -39,7 +57,8 @@ def _type_in(m: pb.TaskType) -> TaskType:
     options = [_option_in(one, bool(m.options.debounce_ms)) for one in m.from_arguments]
     binding = Binding(tuple(parameters), tuple(options))
     texts = m.rate_limit, m.description, m.payload_schema, m.result_schema
-    return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *texts, m.unlisted)
+    rest = *texts, m.unlisted, m.definition
+    return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *rest)
 
 
 def _option_in(m: pb.ArgumentOption, is_debounced: bool) -> ArgumentOption:
@@ -70,6 +89,7 @@ def type_message(one: TaskType) -> pb.TaskType:
         options=task_spec_pb2.TaskSpec(labels=spec.labels, needs=needs, **dict(scalars_of(spec))),
         parameters=[pb.TaskParameter(**each._asdict()) for each in one.binding.parameters],
         rate_limit=one.rate_limit,
+        definition=one.definition,
     )
     for option, path, is_uuid, spellings, _ in one.binding.options:
         steps = [pb.ArgumentStep(**step._asdict()) for step in path]
@@ -84,7 +104,7 @@ ROWS: Final = (
         TaskTypeKind.DECLARE_TASK_TYPES,
         DeclareTaskTypes,
         _declare,
-        reply=TypesDeclared,
+        _declared,
         level=TYPES_LEVEL,
         counted=(Counted("types", LIMITS.max_batch_items),),
     ),
