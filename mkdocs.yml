@@ -124,6 +124,7 @@ nav:
           - reference/large-values.md
           - reference/caching.md
           - reference/versions.md
+          - reference/renames.md
           - reference/history.md
           - reference/bulk.md
           - reference/tracing.md

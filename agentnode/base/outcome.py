@@ -88,6 +88,17 @@ class Restarted:
 
 Outcome = Done | Failed | Stopped | Unhandled | Suspended | Restarted
 
+
+class HeldBackError(ValueError):
+    """A declaration cannot start without orphaning stored data. If it `is_temporary`, the hold ends
+    by itself once the former code has stopped. A task that raises this waits in its queue."""
+
+    def __init__(self, message: str, *, is_temporary: bool = False) -> None:
+        super().__init__(message)
+        self.is_temporary = is_temporary
+
+
+_HELD_BACK_MS = 5_000
 CLUSTER_FULL = Unhandled("the cluster is full: see `coord status`")
 
 
@@ -105,6 +116,8 @@ def from_exception(error: BaseException, permanent: tuple[type[BaseException], .
     try:
         if all(map(is_cluster_full, members_of(error))):
             return CLUSTER_FULL
+        if type(error) is HeldBackError:
+            return Unhandled(bounded(str(error)), delay_ms=_HELD_BACK_MS)
         return _meaning(error, permanent)
     except BaseException as second:
         return Failed(

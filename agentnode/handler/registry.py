@@ -20,6 +20,7 @@ from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.cells import Declarations
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
+from agentnode.ownership.owners import Owners, StoredName
 from agentnode.replay.inputs.capture import Redact
 from agentnode.replay.program import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
@@ -80,6 +81,12 @@ class Subscriber:
     from_end: bool
     task_of: Callable[[Delivery], TaskSpec]
     prerequisites: Prerequisites
+    _stored_name: StoredName | None = None
+
+    async def name_in(self, client: Client) -> str:
+        """Return the subscription's name in a cluster, which a rename leaves unchanged. Raises
+        HeldBackError or CoordError."""
+        return await self._stored_name(client) if self._stored_name else self.name
 
 
 @dataclass(frozen=True)
@@ -210,6 +217,7 @@ class Registry:
         # The agent's workflows by name, each with a function that discards its cached graph.
         self._workflows: dict[str, Callable[[], None]] = {}
         self._declarations = Declarations()
+        self._owners = Owners(self, is_versioned=bool(self.version))
         self._revision = 0  # counts declarations
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
@@ -305,6 +313,7 @@ class Registry:
         }
         for table, key in self._declarations.pop_decorators(kind, name):
             tables.get(table, {}).pop(key, None)
+        self._owners.withdraw(name)
         for discard_graph in self._workflows.values():
             discard_graph()
 

@@ -10,11 +10,12 @@ from typing import Final, NamedTuple
 
 from agentnode.base import identity
 from agentnode.base.logs import get_logger, load_structlog
+from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import is_worth_repeating
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.cells import ipython_shell
-from agentnode.handler.registry import Registry
+from agentnode.handler.registry import Registry, Subscriber
 from agentnode.hosting.clusters import Cluster
 from agentnode.hosting.leaving import EFFECT_TIMEOUT_MS, release_between_effects
 from agentnode.hosting.predecessors import session_labels, take_over
@@ -98,16 +99,21 @@ async def _subscribed(client: Client, registry: Registry, config: WorkerConfig) 
     """Wait for subscriptions that start at the end, which would miss the block's first messages.
     The worker logs why it cannot create one."""
 
-    async def exists(topic: str, name: str) -> bool:
-        with suppress(NotFoundError):
-            return any(one.name == name for one in (await client.topics.get(topic)).subscriptions)
-        return False
+    async def is_settled(subscriber: Subscriber) -> bool:
+        try:
+            name, topic = (
+                await subscriber.name_in(client),
+                await client.topics.get(subscriber.topic),
+            )
+        except (HeldBackError, NotFoundError) as error:
+            return isinstance(error, HeldBackError)
+        return any(one.name == name for one in topic.subscriptions)
 
     with suppress(TimeoutError, CoordError):
         async with asyncio.timeout(config.connect_timeout_ms / 1_000):
-            for names, one in list(registry.subscribers.items()):
+            for one in list(registry.subscribers.values()):
                 is_needed = one.from_end and one.queue in config.queues
-                while is_needed and not await exists(*names):  # noqa: ASYNC110
+                while is_needed and not await is_settled(one):  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
 
 

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -55,13 +56,15 @@ class Report:
     counts: Counter[Verdict] = field(default_factory=Counter)
     groups: dict[tuple[str, str, str], Group] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+    held_back: list[str] = field(default_factory=list)  # why, for each declaration
     plans: dict[str, Plan] = field(default_factory=dict)
     excluded: dict[str, str] = field(default_factory=dict)
 
     @property
     def is_safe(self) -> bool:
-        """True if no run is known to be stopped by the deploy."""
-        return not (self.counts["parked"] or self.counts["failed"] or self.counts["unhandled"])
+        """True if no run or declaration is known to be stopped by the deploy."""
+        counts = self.counts
+        return not (counts["parked"] or counts["failed"] or counts["unhandled"] or self.held_back)
 
     def add(self, task_id: str, task_type: str, found: Preview) -> None:
         """Count a run."""
@@ -93,6 +96,7 @@ class Check:
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
         self.report.warnings += nondeterminism_warnings(self.registry)
+        await self._check_owners()
         total, running = await self._count(), set[asyncio.Future[None]]()
 
         async def until_at_most(count: int) -> None:
@@ -112,6 +116,14 @@ class Check:
                 one.cancel()
         return self.report
 
+    async def _check_owners(self) -> None:
+        """A hold that ends when the old workers have stopped is part of a normal move."""
+        held, left = await self.registry._owners.preview(self.client)
+        for one in held:
+            (self.report.warnings if one.is_temporary else self.report.held_back).append(str(one))
+        if not self.report.held_back:
+            self.report.warnings += [f"{one.message}. {one.advice}" for one in left]
+
     async def _count(self) -> int:
         total = 0
         for queue in self.queues:
@@ -125,9 +137,10 @@ class Check:
 
     async def _jobs(self) -> AsyncIterator[_Job]:
         for queue in self.queues:
-            async for info in unfinished_tasks(self.client, queue):
-                if not self.types or info.spec.type in self.types:
-                    yield partial(self._check_task, info)
+            with suppress(NotFoundError):  # a new queue, which `_count` has reported
+                async for info in unfinished_tasks(self.client, queue):
+                    if not self.types or info.spec.type in self.types:
+                        yield partial(self._check_task, info)
         for name, agent in self.registry.mailboxes.items():
             spec = agent.spec
             if spec.queue in self.queues and (not self.types or spec.type in self.types):

@@ -95,7 +95,7 @@ async def keep(checked: Answer, endpoints: str, *, strict: bool, dry_run: bool) 
     counts = report.counts
     is_stopped = counts["parked"] > kept or counts["failed"] or counts["unhandled"]
     return Answer(
-        not (is_stopped or (strict and counts["undecided"])),
+        not (is_stopped or report.held_back or (strict and counts["undecided"])),
         text.keep_text(report, failed, dry_run=dry_run),
         {**checked.json, "keep": text.keep_json(report, failed, dry_run=dry_run)},
     )

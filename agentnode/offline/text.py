@@ -95,6 +95,7 @@ def check_text(report: Report, queues: Sequence[str], module: str) -> str:
         for one in (one for one in groups if one.verdict == verdict):
             lines.append(f"  {len(one.task_ids)} x {one.type}: {' '.join(one.cause.split())}")
             lines.append(f"      {_some(one.task_ids)}")
+    lines += [f"Error: {one}" for one in report.held_back]
     lines += [f"Warning: {one}" for one in report.warnings]
     if first := next((one for one in groups if one.verdict not in ("skipped", "unhandled")), None):
         lines.append(f"To see a difference, run: agentnode replay {module} {first.task_ids[0]}")
@@ -108,6 +109,7 @@ def check_json(report: Report, queues: Sequence[str]) -> dict[str, Any]:
         "checked": report.counts.total(),
         **{verdict: report.counts[verdict] for verdict in get_args(Verdict)},
         "causes": [asdict(one) for one in _sorted(report)],
+        "held_back": report.held_back,
         "warnings": report.warnings,
     }
 

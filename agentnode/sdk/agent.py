@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
 from functools import cached_property, partial
 from os import PathLike
 from typing import TYPE_CHECKING, Any, Concatenate, Literal, Unpack, overload
@@ -24,10 +25,11 @@ from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
 from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
 from agentnode.sdk.signature import TaskSignature
-from agentnode.sdk.subscriptions import check_subscription, default_name
+from agentnode.sdk.subscriptions import check_subscription
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
 from coord.client import Client, CoordError, Credentials
 from coord.client.mailboxes.types import check_mailbox
+from coord.client.owned.kinds import SUBSCRIPTION
 from coord.embedded.directory import StoreError
 
 if TYPE_CHECKING:
@@ -281,16 +283,10 @@ class Agent:
 
         `subscription` names the position in the topic, and defaults to the task's name, followed by
         `@QUEUE` outside the default queue. A new subscription starts at the oldest retained
-        message, or with `from_end` at the next one. The other options are those of `task`.
+        message, or with `from_end` at the next one. A function that is renamed with `aliases`, or
+        moved to another queue, keeps its subscription. The other options are those of `task`.
         """
         check_subscription(topic, subscription, ordered, options)
-        aliases = checked_aliases(aliases)
-        queue = options.get("queue") or self._queue
-        if aliases and not subscription:
-            raise TypeError(
-                "a renamed subscriber would process the topic's messages again: keep its position"
-                f" with subscription={default_name(aliases[0], queue)!r}"
-            )
         task = self.task(
             name=name,
             aliases=aliases,
@@ -302,11 +298,13 @@ class Agent:
 
         def add(function: Callable[..., Any]) -> Any:
             declared = task(function)
-            names = topic, subscription or default_name(declared.name, queue)
+            owner = declared._as_owner(SUBSCRIPTION, topic, subscription)
+            names = topic, owner.default
             if self.registry._declarations.is_taken("subscriber", names):
                 raise ValueError(f"two tasks use subscription {names[1]!r} of topic {topic!r}")
             subscriber = declared.as_subscriber(*names, ordered=ordered, from_end=from_end)
-            self.registry.subscribers[names] = subscriber
+            stored_name = self.registry._owners.add(owner)
+            self.registry.subscribers[names] = replace(subscriber, _stored_name=stored_name)
             self.registry._declared("subscriber", names, declared.name)
             return declared
 
@@ -354,17 +352,20 @@ class Agent:
         `name` defaults to that of the task or workflow, and each run gets `args` and `kwargs`. For
         the other options, see `client.schedules.put`. Raises ValueError for a bad expression.
 
-        Each worker stores the schedule when it starts, which neither resets nor resumes it.
+        Each worker stores the schedule when it starts, which neither resets nor resumes it. A task
+        that is renamed with `aliases`, or moved to another queue, keeps its schedule and its name.
         Removing the decorator does not delete the schedule: use `coord schedule delete`.
         """
         arguments = (args, kwargs or {})
-        return ScheduleDeclaration(self.registry, self.task(), name, cron, arguments, options)
+        return ScheduleDeclaration(
+            self.registry, self.task(), name, cron, arguments, options, self._queue
+        )
 
     async def put_schedules(self) -> dict[str, str]:
         """Store the declared schedules, as a starting worker does, and return "created", "updated"
         or "unchanged" for each name, or "deferred" while another version is current.
         Use this in a deployment job if workers lack the rights.
-        Raises ValueError if a default name is taken by the schedule of another queue."""
+        Raises ValueError if a schedule is held back; see docs/reference/renames.md."""
         client = await self._connections.client()
         return {name: await put(client) for name, put in self.registry.schedules.items()}
 
@@ -408,7 +409,10 @@ class Agent:
         self.registry.add(handler)
         kind = CoroutineTask if awaited else PlainTask
         version, middleware = self.registry.version, handler.middleware
-        return kind(function, signature, self._connections, found, aliases, version, middleware)
+        task: PlainTask[..., Any] | CoroutineTask[..., Any]
+        task = kind(function, signature, self._connections, found, aliases, version, middleware)
+        task._owners = self.registry._owners
+        return task
 
 
 class WorkflowDeclaration:

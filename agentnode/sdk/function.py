@@ -14,6 +14,8 @@ from agentnode.handler.draft import is_drawing
 from agentnode.handler.parenthood import in_handler, submit_as_child
 from agentnode.handler.registry import MailboxHandler, Subscriber
 from agentnode.handler.results import Result, Results
+from agentnode.ownership.declared import Declared
+from agentnode.ownership.owners import Owners
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.handles import Handle, task_result
@@ -26,6 +28,7 @@ from agentnode.sdk.run_specs import CONFLICT, digest_of, run_spec
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.subscriptions import MessageTasks
 from coord.client import Client, PayloadForm, Rate, SubmittedTask, TaskSpec
+from coord.client.owned.kinds import Kind
 from coord.client.tasks.convert import spec_message, submit_groups
 from coord.client.transport.errors import DefiniteError, InvalidArgumentError, NotFoundError
 from coord.common.pointers import MAX_INLINE_BYTES
@@ -222,6 +225,16 @@ class TaskFunction(Generic[P, R]):
             ) from None
         spec = spec_of({**self._options, "payload_form": PayloadForm.NONE}, b"", given)
         return MailboxHandler(name, spec, Prerequisites(rates=rates_of(self._options)))
+
+    @functools.cached_property
+    def _owners(self) -> Owners:
+        """An agent replaces this with its own."""
+        return Owners((), is_versioned=False)
+
+    def _as_owner(self, kind: Kind, scope: str, explicit: str) -> Declared:
+        """Describe this function as the owner of stored data."""
+        queue = self._options["queue"]
+        return Declared(kind, scope, self.name, queue, explicit, self.function, self._aliases)
 
     def as_subscriber(self, topic: str, name: str, *, ordered: bool, from_end: bool) -> Subscriber:
         """Describe the tasks that a subscription starts. Raises TypeError if this function cannot

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from dataclasses import replace
 from datetime import tzinfo
 from typing import Any, Final, TypedDict, TypeVar, overload
 
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.version import running_as
 from agentnode.handler.registry import Registry
+from agentnode.ownership.declared import Declared, digest
 from agentnode.sdk.function import CoroutineTask, PlainTask, TaskFunction
 from agentnode.sdk.workflow import WorkflowFunction
-from coord.client import Client, NotFoundError, Overlap, PermissionDeniedError, TaskSpec
+from coord.client import Client, Overlap, TaskSpec
 from coord.client.deployments import declaring
+from coord.client.owned.kinds import SCHEDULE
 from coord.client.schedules.types import overlap_number
 from coord.workflow.problems import did_you_mean
 
@@ -45,11 +48,12 @@ class ScheduleDeclaration:
         cron: str,
         arguments: tuple[Sequence[Any], Mapping[str, Any]],
         options: ScheduleOptions,
+        queue: str = "default",
     ) -> None:
         _check(cron, options)
         if isinstance(arguments[0], str | bytes):
             raise TypeError(f"args must be a list of arguments: write args=[{arguments[0]!r}]")
-        self._registry, self._as_task = registry, as_task
+        self._registry, self._as_task, self._queue = registry, as_task, queue
         self._name, self._cron, self._arguments, self._options = name, cron, arguments, options
 
     @overload
@@ -78,30 +82,33 @@ class ScheduleDeclaration:
                 "task, so a scheduled task cannot have them"
             )
 
+        stored_name = self._registry._owners.add(self._owner(function, target))
+
         async def put(client: Client) -> str:
-            if task is not None and not self._name:
-                await _check_name_is_free(client, name, task.queue)
-            version = self._registry.app_version
+            version, stored = self._registry.app_version, await stored_name(client)
             with running_as(version), declaring(version):
                 await function.define_limits(client)
-                return await client.schedules.put(name, self._cron, **target, **self._options)
+                return await client.schedules.put(stored, self._cron, **target, **self._options)
 
         self._registry.schedules[name] = put
         self._registry._declared("schedule", name, function.name)
         return function
 
-
-async def _check_name_is_free(client: Client, name: str, queue: str) -> None:
-    """Two agents may both have a task `cleanup`. One must not replace the other's schedule."""
-    try:
-        other = (await client.schedules.get(name)).task
-    except (NotFoundError, PermissionDeniedError):
-        return
-    if other is not None and other.queue != queue:
-        raise ValueError(
-            f"schedule {name!r} already starts a task on queue {other.queue!r}: pass another "
-            f"name=... to @agent.schedule, or name={name!r} to move it to queue {queue!r}"
-        )
+    def _owner(
+        self,
+        function: TaskFunction[..., Any] | WorkflowFunction[..., Any],
+        target: Mapping[str, Any],
+    ) -> Declared:
+        """A workflow has no queue, so that of its agent stands in."""
+        if isinstance(function, TaskFunction):
+            owner, payload = function._as_owner(SCHEDULE, "", self._name), target["task"].payload
+        else:
+            owner = Declared(
+                SCHEDULE, "", function.name, self._queue, self._name, function.function
+            )
+            payload = target["input"]
+        timing = [self._cron, *(str(self._options.get(one)) for one in ("tz", "every_ms"))]
+        return replace(owner, settings=digest(ascii([timing, payload])))
 
 
 def _check(cron: object, options: ScheduleOptions) -> None:

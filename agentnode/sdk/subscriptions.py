@@ -38,11 +38,6 @@ def check_subscription(topic: str, name: str, ordered: bool, options: Mapping[st
         )
 
 
-def default_name(task: str, queue: str) -> str:
-    """Return the name of a subscriber's subscription. Applications differ in their queues."""
-    return task if queue == "default" else f"{task}@{queue}"
-
-
 class MessageTasks:
     """Builds the tasks of one subscriber. Raises TypeError if the function cannot be one."""
 

@@ -37,6 +37,22 @@ async def open_session(client: Client, connect_timeout_ms: int) -> None:
         await asyncio.sleep(RETRY_S)
 
 
+async def claim_stored_data(client: Client, registry: Registry | None) -> None:
+    """Record which stored data the code owns, and log the declarations that are held back. Each of
+    them asks again before it acts, so a refusal is left to it."""
+    while registry is not None:
+        try:
+            return await registry._owners.claim(client)
+        except CoordError as error:
+            if not is_worth_repeating(error):
+                return None
+        except Exception:
+            get_logger("agentnode.worker").exception("could not record who owns stored data")
+            return None
+        await asyncio.sleep(RETRY_S)
+    return None
+
+
 def keeps_waiting(client: object, last_error: CoordError | None) -> bool:
     """Return whether the cluster is only busy, and log that if so."""
     if last_error is not None and last_error.reason not in _BUSY_REASONS:

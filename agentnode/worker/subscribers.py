@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from agentnode.base.logs import get_logger
-from agentnode.base.outcome import text_of
+from agentnode.base.outcome import HeldBackError, text_of
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import limits_defined
 from agentnode.base.uploads import uploaded
@@ -27,12 +27,12 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
+from coord.client.owned.kinds import SUBSCRIBER_ACK_WAIT_MS
 from coord.common import clock
 from coord.common.durations import backoff
 from coord.common.pointers import MAX_INLINE_BYTES
 
 _BATCH: Final = 100
-_ACK_WAIT_MS: Final = 10_000
 _UPLOAD_WAIT_MS: Final = 120_000
 _FIRST_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 10.0
@@ -49,15 +49,11 @@ async def serve_subscribers(client: Client, subscribers: Sequence[Subscriber]) -
             group.create_task(_Loop(client, one, subscribers).run())
 
 
-class _AmbiguousError(Exception):
-    """A subscriber has either moved to another queue, or belongs to another application."""
-
-
 class _Loop:
     def __init__(
         self, client: Client, subscriber: Subscriber, declared: Sequence[Subscriber]
     ) -> None:
-        self._declared = {one.name for one in declared if one.topic == subscriber.topic}
+        self._declared = declared
         self._client = client
         self._subscriber = subscriber
         self._names = subscriber.topic, subscriber.name
@@ -81,10 +77,8 @@ class _Loop:
                 if not is_worth_repeating(error) and error.reason != reported:
                     reported = error.reason
                     self._log.warning("cannot start tasks for messages", error=str(error))
-            except _AmbiguousError as error:
-                if str(error) != reported:
-                    reported = str(error)
-                    self._log.error("cannot start tasks for messages", error=reported)
+            except HeldBackError:
+                pass  # the reason is logged, and an operator may remove it
             except Exception:
                 self._log.exception("cannot start tasks for messages")
             await asyncio.sleep(pause_s)
@@ -102,22 +96,16 @@ class _Loop:
     async def _subscribe(self) -> None:
         """A subscription that an operator has deleted is not recreated, because it would deliver
         all retained messages again."""
-        topics, (topic, name) = self._client.topics, self._names
+        topic, name = self._subscriber.topic, await self._subscriber.name_in(self._client)
+        topics, self._names = self._client.topics, (topic, name)
         with suppress(NotFoundError):
             found = await topics.get(topic)
             exists = any(one.name == name for one in found.subscriptions)
             if found.topic_id == self._topic_id and not exists:
                 return
-            for other in () if exists or self._topic_id else found.subscriptions:
-                if other.name.partition("@")[0] == name.partition("@")[0]:
-                    raise _AmbiguousError(
-                        f"subscription {other.name!r} belongs to a function of the same name in"
-                        f" another queue. If the function has moved, pass subscription="
-                        f"{other.name!r} to @agent.subscribe. If this is another application, pass"
-                        " a new name"
-                    )
             is_added = not exists and found.messages and not self._subscriber.from_end
-            others = [one for one in found.subscriptions if one.name not in self._declared]
+            declared = {one.name for one in self._declared if one.topic == topic}
+            others = [one for one in found.subscriptions if one.name not in declared]
             if is_added and (used := [one.name for one in others if one.acknowledged]):
                 self._log.warning(
                     "a new subscription starts at the oldest retained message. If the function was"
@@ -130,7 +118,7 @@ class _Loop:
             name,
             from_end=self._subscriber.from_end and not self._topic_id,
             ordered=True,
-            ack_wait_ms=_ACK_WAIT_MS,
+            ack_wait_ms=SUBSCRIBER_ACK_WAIT_MS,
             max_deliveries=0,  # a lost worker says nothing about the message
             backoff_ms=0,
         )

@@ -51,7 +51,12 @@ from agentnode.worker.mailbox_agents import declare_agents
 from agentnode.worker.offer import Offer
 from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
-from agentnode.worker.startup import RETRY_S, keeps_waiting, warn_of_nondeterminism
+from agentnode.worker.startup import (
+    RETRY_S,
+    claim_stored_data,
+    keeps_waiting,
+    warn_of_nondeterminism,
+)
 from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
 from coord.client import Client
@@ -129,6 +134,7 @@ class Worker:
         self._offer = Offer(client.workers, types, config.labels, config.resources, version)
         # A stand-in that has only the parts of `WorkerClient` cannot declare.
         registry = getattr(runner, "registry", None) if hasattr(client, "_core") else None
+        self._registry = registry
         self._types = TypeDeclarer(cast(Client, client), registry, config.queues)
         self._version = AppVersion(version, tuple(config.queues), tuple(types)) if version else None
         self._stop = asyncio.Event()
@@ -238,8 +244,9 @@ class Worker:
         subscribers = getattr(self._runner, "subscribers", ())
         subscribers = [one for one in subscribers if one.queue in self._config.queues]
         dispatching = asyncio.create_task(self._once_offered(serve_subscribers, subscribers))
+        owning = asyncio.create_task(self._once_offered(claim_stored_data, self._registry))
         self._declaring = [storing, declaring]
-        self._jobs = describing, storing, declaring, dispatching
+        self._jobs = describing, owning, storing, declaring, dispatching
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)

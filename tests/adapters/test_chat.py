@@ -316,7 +316,7 @@ async def test_the_application_labels_a_turn(cluster, site):
     assert (await Site(app=app).say("tea")).shown == ASKED
     assert [one.labels["tenant"] for one in await cluster.client.tasks.list()] == ["ada inc"] * 3
     await Shell(cluster.client.endpoints).run("coord erase --label 'tenant=ada inc' --yes")
-    assert await cluster.client.topics.list() == []
+    assert await cluster.client.topics.list("chat/") == []
 
 
 async def test_the_server_labels_a_turn(site):
@@ -422,13 +422,8 @@ async def test_mistakes_are_explained(cluster):
         chat_task(Agent())(lambda ctx, turn: None)
     with pytest.raises(TypeError, match="cannot have concurrency"):
         chat_task(Agent(), concurrency=5)
-    with pytest.raises(TypeError, match="pass the old name as name="):
-        chat_task(Agent(), aliases=["shop"])
-
-    @chat_task(Agent(queue=shop._options["queue"]), name="shop")
-    async def renamed(ctx, turn): ...
-
-    assert renamed._chat.prefix == shop._chat.prefix
+    with pytest.raises(ValueError, match="conversations must be printable"):
+        chat_task(Agent(), conversations="a\nb")
     with pytest.raises(RuntimeError, match="inside a chat task"):
         await Turn("ada", "hi").run(None)
 

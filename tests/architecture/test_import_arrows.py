@@ -327,6 +327,7 @@ FOLDER_ORDER = {
         "sdk",
         "handler",
         "replay",
+        "ownership",
         "base",
     ),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),

@@ -1,13 +1,13 @@
 """The application that a case generates: two model calls, with the features around them."""
 
 from agentnode import Agent, Context, Result, Retry, days
-from tests.combination.world import MAX_ATTEMPTS, QUEUE, Answer, Order
+from tests.combination.world import MAX_ATTEMPTS, QUEUE, WORK, Answer, Order
 
 
 class Program:
     """One release of the application: "first", "second" or "canary"."""
 
-    def __init__(self, trial, release: str) -> None:
+    def __init__(self, trial, release: str, *, is_renamed: bool = False) -> None:
         self.trial, self.release = trial, release
         self.features = list(trial.features.values())
         options = {"version": release if trial.has("versions") else ""}
@@ -16,6 +16,8 @@ class Program:
         self.agent = Agent(queue=QUEUE, **options)
         self.basics = {"retry": Retry(MAX_ATTEMPTS), "retention_ms": days(2)}
         self.options = {**self.basics, "limits": {}}
+        if is_renamed:
+            self.options |= {"name": WORK[1], "aliases": [WORK[0]]}
         for feature in self.features:
             self.options |= feature.options
             self.options["limits"] |= feature.limits

@@ -30,6 +30,7 @@ NEWER_FEATURES = (
     "middleware",
     "notebook",
     "priority",
+    "rename",
 )
 
 

@@ -12,7 +12,7 @@ from coord.core.invariants import check_state
 from coord.testing import LocalCluster
 from tests.combination.catalog import EVENTS, FEATURES, ORIGINS
 from tests.combination.program import Program
-from tests.combination.world import QUEUE, TIMETABLE, Answer, Call, Model, Order, Run
+from tests.combination.world import QUEUE, TIMETABLE, WORK, Answer, Call, Model, Order, Run
 
 _CLOSING_MINUTE = 600
 
@@ -144,9 +144,7 @@ class Trial:
     @property
     def work(self) -> list[Task]:
         """The tasks that have the features, oldest first."""
-        return [
-            t for t in self.tasks.values() if t.spec.type == "work" and t.task_id in self.run_of
-        ]
+        return [t for t in self.tasks.values() if t.spec.type in WORK and t.task_id in self.run_of]
 
     def work_by_tenant(self) -> list[list[Task]]:
         groups = defaultdict(list)

@@ -7,6 +7,7 @@ from typing import Any
 from agentnode import Context
 from coord.client import Task, TaskState
 
+WORK = ("work", "renamed")  # the type of the task under test, before and after a rename
 QUEUE = "shop"
 MAX_ATTEMPTS = 2
 
@@ -69,7 +70,7 @@ class Run:
     @property
     def work(self) -> list[Task]:
         """The tasks that have the features. Only a hedged run has two."""
-        return [task for task in self.tasks.values() if task.spec.type == "work"]
+        return [task for task in self.tasks.values() if task.spec.type in WORK]
 
     @property
     def executed(self) -> list[Task]:

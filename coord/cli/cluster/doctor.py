@@ -17,6 +17,7 @@ from coord.cli.exits import REFUSED, UNREACHABLE, CommandError
 from coord.cli.output import Output
 from coord.cli.remote import Remote, no_node_text, remote
 from coord.client import Client
+from coord.client.owned.unowned import unowned_data
 from coord.client.transport.errors import (
     CoordError,
     PermissionDeniedError,
@@ -42,9 +43,9 @@ async def doctor(
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
-    Checks quorum, alarms, disks, clocks, network delay, versions, certificates, quotas, backups and
-    the hold after a restore. Works without a leader. Exits with 1 if it finds a problem, and with 3
-    if no node responds."""
+    Checks quorum, alarms, disks, clocks, network delay, versions, certificates, quotas, backups,
+    the hold after a restore, and data that no declaration owns. Works without a leader. Exits with
+    1 if it finds a problem, and with 3 if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -81,8 +82,9 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             _or_missing(client.queues.list()),
             _or_missing(client.cluster.namespace_quota(credentials.namespace)),
         )
+        evidence.unowned = await _or_missing(unowned_data(client))
     else:
-        evidence.level = evidence.queues = evidence.namespace = _NO_LEADER
+        evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
     evidence.nodes = await diagnosing
     return evidence
 

@@ -76,6 +76,7 @@ class Evidence:
     level: FeatureLevel | Missing = _NOT_ASKED
     queues: Sequence[QueueInfo] | Missing = _NOT_ASKED
     namespace: NamespaceQuota | Missing = _NOT_ASKED
+    unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
 
     @property
     def reachable(self) -> list[MemberStatus]:
@@ -515,6 +516,15 @@ def _hold(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, "not on hold")
 
 
+def _ownership(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(unowned := evidence.unowned, Missing):
+        yield _skipped("owners of stored data", unowned)
+        return
+    for message, advice in unowned:
+        yield Result(Status.WARNING, message, advice)
+    yield Result(Status.OK, "no chat, webhook endpoint, subscription or schedule is orphaned")
+
+
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
     "hold": _hold,
@@ -529,4 +539,5 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "certificates": _certificates,
     "quotas": _quotas,
     "backups": _backups,
+    "ownership": _ownership,
 }

@@ -40,7 +40,7 @@ class ReceiptedWrite:
     """The writes of which only one can succeed for a message ID."""
 
     def __init__(self, client: Client, topic: str, message_id: str) -> None:
-        self.client = client
+        self.client, self.topic = client, topic
         self._receipt = Receipt(topic=topic, message_id=message_id)
 
     def is_duplicate(self, error: CoordError) -> bool:

@@ -17,6 +17,7 @@ from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
+from agentnode.base.outcome import HeldBackError
 from agentnode.sdk.function import TaskFunction
 from coord.client import CoordError
 from coord.client.serializer.surrogates import well_formed_json
@@ -71,7 +72,9 @@ def chat_app(
             Route(path + "/{id}/stream", endpoint.resume),
             Route(path + "/{id}/stream", endpoint.stop, methods=["DELETE"]),
         ]
-    handlers: dict[Any, Any] = dict.fromkeys((ChatError, CoordError), _error_response)
+    handlers: dict[Any, Any] = dict.fromkeys(
+        (ChatError, CoordError, HeldBackError), _error_response
+    )
     return Starlette(routes=routes, exception_handlers=handlers)
 
 

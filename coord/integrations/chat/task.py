@@ -8,11 +8,14 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agentnode import Agent, Concurrency, Context, PermanentError, key
+from agentnode.handler.adapters import is_from_file, is_offline
+from agentnode.ownership.owners import StoredName
 from agentnode.replay.chat import begin_turn, commit_output
 from agentnode.replay.output import CHAT_LABEL
 from agentnode.sdk.function import TaskFunction
 from coord.client import Client
 from coord.client.durations import Duration
+from coord.client.owned.kinds import CHAT
 from coord.client.serializer.annotations import signature_of
 from coord.client.serializer.surrogates import well_formed
 from coord.integrations.chat.conversation import ChatError, Conversation, check_id
@@ -22,6 +25,7 @@ from coord.integrations.chat.turn import Turn
 
 Handler = Callable[[Context, Turn], Awaitable[str | None]]
 
+_MAX_NAME_BYTES: Final = 120  # with the longest ID, it fills the name of a topic
 _UNSUPPORTED: Final = ("concurrency", "cache_ms", "debounce", "hedge_after_ms")
 
 
@@ -31,6 +35,7 @@ def chat_task(
     user_approvals: Iterable[str] = (),
     history: int = 50,
     expire_after_ms: Duration = 0,
+    conversations: str = "",
     **options: Any,
 ) -> Callable[[Handler], TaskFunction[..., str]]:
     """Declare `async def handler(ctx, turn)` as the task that answers chat messages.
@@ -44,6 +49,9 @@ def chat_task(
 
     The handler gets the last `history` turns. A conversation is deleted `expire_after_ms` after
     its last message, by default never. The other options are those of `Agent.task`.
+
+    Conversations are stored in the topics `chat/NAME/ID`. `conversations` sets NAME, which defaults
+    to QUEUE/TASK. A task that is renamed with `aliases`, or moved to another queue, keeps them.
     """
     if not isinstance(agent, Agent):
         raise TypeError("write the decorator with an agentnode.Agent: @chat_task(agent)")
@@ -52,10 +60,10 @@ def chat_task(
     names = [user_approvals] if isinstance(user_approvals, str) else list(user_approvals)
     if not all(isinstance(one, str) for one in names):
         raise TypeError('user_approvals must list the names of approvals or tools, as in ["buy"]')
-    if options.get("aliases"):
-        raise TypeError(
-            "a chat task cannot have aliases, because its conversations are stored under its name:"
-            " to rename the function, pass the old name as name="
+    if not (conversations.isprintable() and len(conversations.encode()) <= _MAX_NAME_BYTES):
+        raise ValueError(
+            f"conversations must be printable and at most {_MAX_NAME_BYTES} bytes:"
+            f" {conversations!r}"
         )
     for name in options:
         if name.startswith(_UNSUPPORTED):
@@ -82,9 +90,9 @@ def chat_task(
         for name in ("__name__", "__qualname__", "__module__", "__doc__"):
             setattr(turn, name, getattr(handler, name))
         task = agent.task(**options)(turn)
-        prefix = f"chat/{task._options['queue']}/{task.name}/"
+        stored_name = task._owners.add(task._as_owner(CHAT, "", conversations))
         chat = vars(task)["_chat"] = Chat(
-            handler, prefix, frozenset(names), history, expire_after_ms
+            handler, stored_name, frozenset(names), history, expire_after_ms
         )
         return task
 
@@ -93,21 +101,27 @@ def chat_task(
 
 @dataclass(frozen=True)
 class Chat:
-    """A declared chat handler. `prefix` begins the names of its topics."""
+    """A declared chat handler."""
 
     handler: Handler
-    prefix: str
+    stored_name: StoredName
     user_approvals: frozenset[str]
     history: int
     expire_after_ms: Duration
 
-    def _view(self, client: Client, name: str) -> Conversation:
-        viewer = Viewer(client, name, self.user_approvals)
-        return Conversation(viewer, self.prefix, self.expire_after_ms)
+    async def _view(self, client: Client, name: str) -> Conversation:
+        viewer, prefix = Viewer(client, name, self.user_approvals), await self.stored_name(client)
+        return Conversation(viewer, f"chat/{prefix}/", self.expire_after_ms)
+
+    async def _topic(self, ctx: Context, name: str) -> str:
+        """Raises HeldBackError, which returns the task to its queue without using an attempt."""
+        if is_from_file(ctx):
+            return f"chat/{self.stored_name.declared.default}/{name}"
+        return f"chat/{await self.stored_name(ctx.client, is_preview=is_offline(ctx))}/{name}"
 
     async def open(self, client: Client, name: str) -> Conversation:
         check_id("conversation", name)
-        conversation = self._view(client, name)
+        conversation = await self._view(client, name)
         await conversation.load()
         return conversation
 
@@ -137,7 +151,7 @@ class Chat:
 
         async def read_answer() -> dict[str, Any]:
             await commit_output(ctx._run)
-            conversation = self._view(ctx.client, name)
+            conversation = await self._view(ctx.client, name)
             if self.expire_after_ms and not source:  # it may have expired during a wait
                 await conversation.create()
             parts = (await conversation.current(own())).parts
@@ -149,6 +163,7 @@ class Chat:
             raise RuntimeError(
                 "a chat task needs a worker: submit it, or call agent.run(task, conversation, text)"
             )
+        topic = await self._topic(ctx, name)
         begin_turn(ctx._run)
         records = await ctx.step(read_history, key="chat history")
         turn = Turn(name, text, user, [Exchange.from_record(one) for one in records])
@@ -161,7 +176,6 @@ class Chat:
         returned = well_formed(returned or "")
         record = await ctx.step(read_answer, key="chat answer")
         if not source:
-            topic = self.prefix + name
             await ctx.publish(topic, record, headers=ctx.labels, call_key="chat transcript")
         return text_of(Exchange.from_record(record).parts)
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal, TypeVar, cast
 from weakref import WeakSet
 
 from starlette.requests import Request
@@ -16,10 +16,13 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from agentnode import Agent
 from agentnode.base.logs import get_logger
+from agentnode.base.outcome import HeldBackError
+from agentnode.ownership.owners import StoredName
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.receipts import check_takes_event, spec_of_event
 from coord.client import Client, CoordError, InvalidArgumentError
+from coord.client.owned.kinds import RECEIPTS
 from coord.client.topics.receipts import ReceiptedWrite, create_receipts
 from coord.integrations.webhooks.actions import Action, Start, StartWithBody, perform
 from coord.integrations.webhooks.errors import RejectedError
@@ -62,19 +65,16 @@ def webhook_app(
     return `Start`, `Send`, `Signal` or None. To rotate the `secret`, pass a list of both.
 
     Delivery IDs are kept for 7 days in the topic `webhook/NAME`. A function needs a `name`; for a
-    task, it defaults to PROVIDER/QUEUE/TASK. The endpoint connects as `agent` does, or else as the
+    task, it defaults to PROVIDER/QUEUE/TASK, and stays the same if the task is renamed with
+    `aliases` or moved to another queue. The endpoint connects as `agent` does, or else as the
     task's agent, or to COORD_ENDPOINTS."""
     if provider not in SCHEMES:
         raise ValueError(f"provider must be one of {', '.join(SCHEMES)}, not {provider!r}")
+    owner = None
     if isinstance(task, TaskFunction):
         check_takes_event(task)
-        prefix = f"{provider}/{task._options['queue']}/"
-        if task._aliases and not name:
-            raise TypeError(
-                f"task {task.name!r} has aliases, so its endpoint needs a name: keep its delivery"
-                f" IDs with name={prefix + task._aliases[0]!r}"
-            )
-        name = name or prefix + task.name
+        owner = task._as_owner(RECEIPTS, provider, name or "")
+        name = owner.default
     elif not callable(task) or hasattr(task, "start"):
         raise TypeError(f"webhook_app takes a task, or a function of the event, not {task!r}")
     elif not name:
@@ -86,7 +86,9 @@ def webhook_app(
         raise ValueError(f"name must be printable and at most {_MAX_NAME_BYTES} bytes: {name!r}")
     if max_body_bytes < 1:
         raise ValueError(f"max_body_bytes must be positive, not {max_body_bytes}")
-    return _Endpoint(task, provider, keys_of(provider, secret), name, agent, max_body_bytes)
+    keys = keys_of(provider, secret)
+    stored_name = cast("TaskFunction[..., Any]", task)._owners.add(owner) if owner else None
+    return _Endpoint(task, provider, keys, name, stored_name, agent, max_body_bytes)
 
 
 class _Endpoint:
@@ -96,11 +98,13 @@ class _Endpoint:
         provider: str,
         keys: list[bytes],
         name: str,
+        stored_name: StoredName | None,
         agent: Agent | None,
         max_body_bytes: int,
     ) -> None:
         self._target, self._provider, self._keys = target, provider, keys
-        self._topic, self._agent, self._max_body_bytes = f"webhook/{name}", agent, max_body_bytes
+        self._name, self._stored_name = name, stored_name
+        self._agent, self._max_body_bytes = agent, max_body_bytes
         self._prepared: WeakSet[Client] = WeakSet()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -181,8 +185,13 @@ class _Endpoint:
         connections = Connections() if owner is None else owner._connections
         try:
             async with asyncio.timeout(_SLACK_WRITE_S if self._provider == "slack" else _WRITE_S):
-                write = ReceiptedWrite(await connections.client(), self._topic, receipt_id(event))
+                client = await connections.client()
+                name = await self._stored_name(client) if self._stored_name else self._name
+                write = ReceiptedWrite(client, f"webhook/{name}", receipt_id(event))
                 return await self._write(action, write)
+        except HeldBackError as error:
+            why = "the endpoint is held back after a deploy: see the server's log"
+            raise self._failed(event, 503, why, error) from None
         except TimeoutError as error:
             why = "the cluster did not confirm the event in time: deliver it again"
             raise self._failed(event, 503, why, error) from None
@@ -194,7 +203,7 @@ class _Endpoint:
     async def _write(self, action: Action | StartWithBody, write: ReceiptedWrite) -> dict[str, str]:
         was_prepared = write.client in self._prepared
         if not was_prepared:
-            await create_receipts(write.client, self._topic, _KEEP_MS)
+            await create_receipts(write.client, write.topic, _KEEP_MS)
             self._prepared.add(write.client)
         try:
             return {"status": "accepted", **await perform(action, write)}
@@ -210,7 +219,7 @@ class _Endpoint:
         """Log the details, which the provider should not see."""
         get_logger("coord.webhooks").warning(
             "webhook not accepted",
-            topic=self._topic,
+            topic=f"webhook/{self._name}",
             delivery=receipt_id(event),
             status=status,
             error=str(error) or why,

@@ -2,6 +2,7 @@
 
 from coord.client import OutputChunk
 from tests.combination.parts import Feature
+from tests.combination.world import WORK
 
 
 class Output(Feature):
@@ -15,7 +16,7 @@ class Output(Feature):
         ctx.emit(call.text)
 
     async def inspect(self, task):
-        if task.spec.type == "work":
+        if task.spec.type in WORK:
             *events, _end = [event async for event in self.client.tasks.stream(task.task_id)]
             chunks = [one.value if isinstance(one, OutputChunk) else one for one in events]
             self.streams[task.task_id] = chunks

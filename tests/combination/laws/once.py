@@ -3,7 +3,7 @@
 from collections import Counter
 
 from coord.client import TaskState
-from tests.combination.world import MAX_ATTEMPTS
+from tests.combination.world import MAX_ATTEMPTS, WORK
 
 
 async def a_finished_step_does_not_run_again(trial):
@@ -31,7 +31,7 @@ async def a_message_is_handled_once(trial):
     for task in trial.tasks.values():
         # A retried agent cancels a successor that has yet to receive anything.
         withdrawn = task.state is TaskState.CANCELLED and task.task_id not in callers
-        if task.spec.type == "work" and task.task_id not in trial.run_of and not withdrawn:
+        if task.spec.type in WORK and task.task_id not in trial.run_of and not withdrawn:
             yield f"{task.task_id} is a second task for an order"
     if send := trial.features.get("send"):
         received = Counter(draft for drafts in send.received.values() for draft in drafts)

@@ -21,7 +21,7 @@ class WorkflowNode(Origin):
 
         @program.agent.workflow()
         def flow(order: Order, ticket: str) -> Node[Answer]:
-            return program.work.node(order).after(sign_in.node(ticket))
+            return program.work.node(order).named("work").after(sign_in.node(ticket))
 
         program.flow = flow
 

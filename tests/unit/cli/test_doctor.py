@@ -16,7 +16,7 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
     ResourceUsage,
 )
-from coord.client.transport.errors import UnimplementedError
+from coord.client.transport.errors import NotFoundError, UnimplementedError
 from coord.client.types import QueueInfo, RetentionPolicy
 from tests.support.cli import Cli, make_member
 from tests.support.pages import Page
@@ -79,6 +79,12 @@ def backed_up(**changes: Any) -> Evidence:
 DROPS = RetentionPolicy.DROP_RESULTS_OLDEST
 PLAIN = (make_member(1, role="leader"),)
 FAULTS = [
+    (
+        "ownership",
+        Status.WARNING,
+        "schedule 'x'",
+        evidence(unowned=[("schedule 'x'", "Delete it.")]),
+    ),
     ("quorum", PROBLEM, "no leader; 3 of 3", evidence(status={"leader": ""})),
     ("quorum", PROBLEM, "no leader", evidence(status={"leader": "n2"})),
     ("quorum", PROBLEM, "n3: no response at h:3", evidence({"reachable": False})),
@@ -200,6 +206,9 @@ def answering(cli: Cli, given: Evidence) -> None:
         "cluster.level": given.level,
         "cluster.namespace_quota": given.namespace,
         "queues.list": given.queues,
+        "topics.get": NotFoundError("no such topic", "TOPIC_NOT_FOUND"),
+        "topics.list": [],
+        "schedules.list": [],
     }
 
 

@@ -90,12 +90,12 @@ async def test_an_edited_workflow_budget(cluster, caplog, is_wrong):
 
 
 @both_ways
-async def test_a_renamed_subscriber(cluster, warned, is_wrong):
+async def test_a_renamed_subscription(cluster, warned, is_wrong):
     await cluster.client.topics.publish("orders", 1)
     for name in "bill", "invoice" if is_wrong else "bill":
         agent = Agent()
 
-        @agent.subscribe("orders", name=name)
+        @agent.subscribe("orders", subscription=name)
         async def handle(order: int) -> None: ...
 
         workers = cluster.work(agent)

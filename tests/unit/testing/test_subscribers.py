@@ -205,7 +205,6 @@ async def test_an_older_cluster_starts_nothing(monkeypatch: pytest.MonkeyPatch) 
         ({"concurrency": 3}, "ordered=False"),
         ({"concurrency_strategy": "replace"}, "ordered=False"),
         ({"cache_ms": 5}, "cannot have cache_ms"),
-        ({"aliases": ["old"]}, "subscription='old'"),
         ({"subscription": "a\n"}, "control characters"),
     ],
 )

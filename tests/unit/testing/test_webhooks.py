@@ -218,11 +218,7 @@ async def test_bad_requests_reach_no_route(cluster):
 async def test_mistakes_in_the_declaration():
     shop = Shop()
 
-    @Agent(queue="q").task(aliases=["old"])
-    async def renamed(event: dict) -> None: ...
-
     for target, options, text in [
-        (renamed, {"name": None, "provider": "github"}, "name='github/q/old'"),
         (shop.note, {"secret": ""}, "non-empty"),
         (shop.note, {"secret": None}, "non-empty"),
         (shop.note, {"secret": []}, "non-empty"),

@@ -173,9 +173,11 @@ async def test_the_cache_keeps_the_results_of_due_times_apart(cluster):
 async def test_a_default_name_does_not_replace_the_schedule_of_another_queue(cluster):
     async def cleanup() -> None: ...
 
+    async def drop_indexes(age_days: int = 1) -> None: ...
+
     async def deploy(queue: str, name: str = "") -> dict[str, str]:
-        agent = Agent(queue=queue)
-        agent.schedule("@daily", name=name)(cleanup)
+        agent, function = Agent(queue=queue), cleanup if queue == "billing" else drop_indexes
+        agent.schedule("@daily", name=name)(agent.task(name="cleanup")(function))
         return await agent.put_schedules()
 
     await deploy("billing")

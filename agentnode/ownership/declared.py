@@ -1,0 +1,100 @@
+"""A declaration that owns stored data, and the marks by which a later deploy recognizes it."""
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import PurePath
+from types import CodeType
+from typing import Any, Final
+
+from coord.client.owned.kinds import Kind
+from coord.client.owned.records import Owner
+
+_SIBLINGS: Final = 8
+
+
+@dataclass(frozen=True)
+class Declared:
+    """`function` is the name of a task or workflow. `explicit` is the name that the declaration
+    gives its data, if any. See `Owner` for the other fields."""
+
+    kind: Kind
+    scope: str
+    function: str
+    queue: str
+    explicit: str
+    code: Callable[..., Any] = field(compare=False)
+    aliases: tuple[str, ...] = field(default=(), compare=False)
+    settings: str = field(default="", compare=False)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The function's name and its former ones."""
+        return self.function, *self.aliases
+
+    @property
+    def default(self) -> str:
+        """The name of its data if it has no predecessor."""
+        return self.explicit or self.kind.default_name(self.scope, self.function, self.queue)
+
+    def as_owner(self, name: str, tasks: Collection[str]) -> Owner:
+        """Return its entry in the record. `tasks` has the names of its application's tasks."""
+        siblings = sorted(digest(one) for one in tasks if one != self.function)[:_SIBLINGS]
+        marks = *self._marks, " ".join(siblings), self.settings
+        names = self.kind.word, self.scope, name, self.function, self.queue
+        return Owner(*names, *marks, is_explicit=bool(self.explicit))
+
+    def resembles(self, former: Owner, tasks: Collection[str], queues: Collection[str]) -> bool:
+        """Return whether a recorded owner is from an earlier deploy of this application. That takes
+        two of three: the same queue, the same module, and the same code or other tasks."""
+        module, body = self._marks
+        has_code = former.body == body or _has_siblings(former, tasks)
+        return (former.queue in queues) + (former.module == module) + has_code >= 2
+
+    @cached_property
+    def _marks(self) -> tuple[str, str]:
+        function = inspect.unwrap(self.code)
+        code = getattr(function, "__code__", None)
+        return module_of(function), digest(ascii(list(_words(code))) if code else self.function)
+
+
+def is_of_application(
+    former: Owner, tasks: Collection[str], queues: Collection[str], modules: Collection[str]
+) -> bool:
+    """Like `Declared.resembles`, for an application that may have no such declaration left."""
+    has_code = former.function in tasks or _has_siblings(former, tasks)
+    return former.queue in queues and (former.module in modules or has_code)
+
+
+def module_of(function: Callable[..., Any]) -> str:
+    """Return the name of a function's module, which is the same if its file runs as a script."""
+    function = inspect.unwrap(function)
+    module = getattr(function, "__module__", "") or "?"
+    if module in ("__main__", "__mp_main__"):
+        module = PurePath(getattr(function, "__globals__", {}).get("__file__") or module).stem
+    return module
+
+
+def digest(text: str) -> str:
+    """Return a short mark of a text."""
+    return hashlib.blake2b(text.encode(errors="replace"), digest_size=4).hexdigest()
+
+
+def _has_siblings(former: Owner, tasks: Collection[str]) -> bool:
+    siblings, present = former.siblings.split(), set(map(digest, tasks))
+    return 2 * sum(one in present for one in siblings) > len(siblings)
+
+
+def _words(code: CodeType) -> Iterator[object]:
+    """Yield what a function mentions. Unlike its bytecode, that hardly depends on Python's version,
+    and its own name and decorators are not part of it."""
+    yield sorted({*code.co_names, *code.co_varnames, *code.co_freevars})
+    for one in code.co_consts:
+        if isinstance(one, CodeType):
+            yield from _words(one)
+        elif isinstance(one, str) and "<locals>" not in one:
+            yield one

@@ -1,0 +1,224 @@
+"""The declarations of one agent that own stored data, and the names of that data in a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, Protocol
+from weakref import WeakKeyDictionary, WeakSet
+
+from agentnode.base.logs import get_logger
+from agentnode.base.outcome import HeldBackError
+from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.ownership.declared import Declared, is_of_application, module_of
+from agentnode.ownership.rules import Decision, Outcome, Program
+from coord.client import Client
+from coord.client.owned.cluster import Cluster
+from coord.client.owned.kinds import KINDS
+from coord.client.owned.records import TOPIC, Owner, Record, read_record, write_record
+from coord.client.owned.unowned import Unowned, unowned_text
+from coord.common import clock
+
+_RECHECK_S: Final = 2.0
+_PARTIAL: Final = {one.word for one in KINDS if one.is_partial}
+
+_in_process: WeakSet[Owners] = WeakSet()
+log = get_logger("agentnode.ownership")
+
+
+class Task(Protocol):
+    """What the rules know of a handler."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def queue(self) -> str: ...
+    @property
+    def function(self) -> Callable[..., Any]: ...
+
+
+class Preview(NamedTuple):
+    """What a deploy would do: the declarations that it holds back, and the data that it leaves."""
+
+    held: list[HeldBackError]
+    left: list[Unowned]
+
+
+@dataclass
+class _Known:
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    outcomes: dict[Declared, Outcome] = field(default_factory=dict)
+    recheck_s: float = 0.0
+
+
+class Owners:
+    """`tasks` yields the agent's handlers as they are at that moment."""
+
+    def __init__(self, tasks: Iterable[Task], *, is_versioned: bool) -> None:
+        self._tasks, self._is_versioned = tasks, is_versioned
+        self._declarations: dict[Declared, Declared] = {}
+        self._known: WeakKeyDictionary[Client, _Known] = WeakKeyDictionary()
+        self._neighbors: set[tuple[str, str]] = set()
+        _in_process.add(self)
+
+    def add(self, one: Declared) -> StoredName:
+        """Add a declaration, or replace an equal one."""
+        self._declarations = {**self._declarations, one: one}
+        return StoredName(self, one)
+
+    def withdraw(self, function: str) -> None:
+        """Remove the declarations of a function that a notebook replaces."""
+        kept = [one for one in self._declarations.values() if one.function != function]
+        self._declarations = {one: one for one in kept}
+
+    async def name_of(self, client: Client, one: Declared, *, is_preview: bool = False) -> str:
+        """Return the name of a declaration's data. Raises HeldBackError or CoordError."""
+        known = self._known.setdefault(client, _Known())
+        if not isinstance(known.outcomes.get(one), str):
+            async with known.lock:
+                outcome = known.outcomes.get(one)
+                if not isinstance(outcome, str) and (
+                    not outcome or known.recheck_s <= clock.now_s()
+                ):
+                    await self._update(client, known, one, is_preview=is_preview)
+        outcome = known.outcomes[one]
+        if isinstance(outcome, HeldBackError):
+            raise HeldBackError(str(outcome), is_temporary=outcome.is_temporary)
+        return outcome
+
+    async def claim(self, client: Client) -> None:
+        """Decide and record the names, as a starting worker does. Raises CoordError."""
+        known = self._known.setdefault(client, _Known())
+        async with known.lock:
+            if not known.outcomes:
+                await self._update(client, known, None, is_preview=False)
+
+    async def preview(self, client: Client) -> Preview:
+        """Return what a deploy of this code would do, without writing. Raises CoordError."""
+        record = await read_record(client) or Record()
+        decision = Decision(self._program(None), Cluster(client, record.owners))
+        outcomes = (await decision.make()).values()
+        held, left = [one for one in outcomes if isinstance(one, HeldBackError)], []
+        for owner in {one[:3]: one for one in record.owners}.values():
+            if self._has_dropped(decision, owner) and not owner.is_dropped:
+                kind = next(one for one in KINDS if one.word == owner.kind)
+                if owner.name in (await decision.cluster.stored(kind, owner.scope, ()) or ()):
+                    left.append(unowned_text(kind, owner))
+        return Preview(held, left)
+
+    async def _update(
+        self, client: Client, known: _Known, asked: Declared | None, *, is_preview: bool
+    ) -> None:
+        while True:
+            record = await read_record(client)
+            program = self._program(asked)
+            decision = Decision(program, Cluster(client, record.owners if record else ()))
+            outcomes = await decision.make()
+            if is_preview or record is None or await self._record(client, record, decision):
+                break
+        for one, outcome in outcomes.items():
+            earlier = known.outcomes.get(one)
+            if not isinstance(earlier, str):  # a name that is in use never changes
+                known.outcomes[one] = outcome
+                if not is_preview and str(outcome) != str(earlier):
+                    _log(one, outcome)
+        known.recheck_s = clock.now_s() + _RECHECK_S
+
+    async def _record(self, client: Client, record: Record, decision: Decision) -> bool:
+        """Return False if another process has changed the record."""
+        owners = self._entries(record.owners, decision)
+        try:
+            if owners != list(record.owners):
+                await write_record(client, Record(owners, record.offset))
+        except CoordError as error:
+            if error.reason == "OFFSET_MISMATCH":
+                return False
+            if is_worth_repeating(error):
+                raise
+            # The rules also work without a record, and a full store needs its workers.
+            log.warning("could not record who owns stored data", topic=TOPIC, error=str(error))
+        return True
+
+    def _entries(self, recorded: Sequence[Owner], decision: Decision) -> list[Owner]:
+        """Return the record with this program's declarations as the latest owners of their data."""
+        latest = {one[:3]: one for one in recorded}
+        own = {
+            one.as_owner(name, decision.program.tasks): one
+            for one, name in decision.outcomes.items()
+            if isinstance(name, str)
+        }
+        # Several declarations may spell out one name, so it is enough if one of them is the latest.
+        current = {one for one in recorded if one in own and latest[one[:3]] in own}
+        changed = {_key(one): one for one in own if one not in current}
+        kept = [
+            one._replace(is_dropped=True)
+            if not self._is_versioned and self._has_dropped(decision, one)
+            else one
+            for one in recorded
+            if _key(one) not in changed
+        ]
+        return [*kept, *changed.values()]
+
+    def _has_dropped(self, decision: Decision, owner: Owner) -> bool:
+        program = decision.program
+        if decision.is_used(owner) or not any(one.word == owner.kind for one in KINDS):
+            return False
+        if owner.kind in _PARTIAL and owner.function in program.tasks:
+            return False
+        if owner[:2] + owner[3:5] in _held_functions(decision.outcomes):
+            return False
+        is_own = is_of_application(owner, program.tasks, program.queues, program.modules)
+        return is_own and not program.is_in_process(owner)
+
+    def _program(self, asked: Declared | None) -> Program:
+        """A handler that a notebook has replaced can still ask for the name of its data."""
+        tasks, declarations = list(self._tasks), self._declarations
+        if asked is not None and asked not in declarations:
+            declarations = {**declarations, asked: asked}
+        others = {
+            (one.kind.word, one.scope, one.function, one.queue)
+            for agent in list(_in_process)
+            if agent is not self
+            for one in agent._declarations
+        }
+        return Program(
+            list(declarations.values()),
+            {one.name for one in tasks},
+            {one.queue for one in tasks} | {one.queue for one in declarations},
+            {module_of(one.function) for one in tasks},
+            self._is_versioned,
+            lambda owner: owner[:2] + owner[3:5] in others,
+            self._neighbors,
+        )
+
+
+@dataclass(frozen=True)
+class StoredName:
+    """Call it for the name of a declaration's data. Raises HeldBackError or CoordError."""
+
+    owners: Owners
+    declared: Declared
+
+    async def __call__(self, client: Client, *, is_preview: bool = False) -> str:
+        return await self.owners.name_of(client, self.declared, is_preview=is_preview)
+
+
+def _key(owner: Owner) -> tuple[str, ...]:
+    return owner[:5]
+
+
+def _held_functions(outcomes: Mapping[Declared, Outcome]) -> set[tuple[str, ...]]:
+    return {
+        (one.kind.word, one.scope, one.function, one.queue)
+        for one, outcome in outcomes.items()
+        if isinstance(outcome, HeldBackError)
+    }
+
+
+def _log(one: Declared, outcome: Outcome) -> None:
+    if isinstance(outcome, HeldBackError):
+        log.error("a declaration is held back", why=str(outcome))
+    elif outcome != one.default:
+        data = one.kind.describe(one.scope, outcome)
+        log.info("a renamed or moved function keeps its data", function=one.function, data=data)

@@ -1,0 +1,83 @@
+"""What the rules ask of a cluster. Each answer is read once, and only if it is needed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from coord.client import (
+    Client,
+    CoordError,
+    NotFoundError,
+    PermissionDeniedError,
+    TaskState,
+    TaskType,
+)
+from coord.client.owned.kinds import Kind
+from coord.client.owned.records import OLD_CLUSTER, Owner
+
+_UNFINISHED: Final = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED, TaskState.SUSPENDED)
+_MAX_TASKS: Final = 5_000
+
+
+class Cluster:
+    """A view for one decision. `recorded` are the owners in the record, oldest first. Methods raise
+    CoordError."""
+
+    def __init__(self, client: Client, recorded: Sequence[Owner]) -> None:
+        self._client = client
+        self._recorded: dict[tuple[str, str], list[Owner]] = {}
+        for one in recorded:
+            self._recorded.setdefault((one.kind, one.scope), []).append(one)
+        self._stored: dict[tuple[Kind, str], dict[str, Owner] | None] = {}
+        self._types: dict[str, list[TaskType] | None] = {}
+
+    def recorded(self, kind: Kind, scope: str) -> Sequence[Owner]:
+        """Return the recorded owners, oldest first."""
+        return self._recorded.get((kind.word, scope), ())
+
+    async def stored(
+        self, kind: Kind, scope: str, names: Collection[str]
+    ) -> dict[str, Owner] | None:
+        """Return the data that exists by name, each with its latest owner, or None without the
+        right to look. `names` are those that the caller could use."""
+        if (kind, scope) not in self._stored:
+            latest = {one.name: one for one in self.recorded(kind, scope)}
+            try:
+                found = [one async for one in kind.find(self._client, scope, {*names, *latest})]
+            except CoordError as error:
+                _raise_unless_unknowable(error)
+                self._stored[kind, scope] = None
+            else:
+                self._stored[kind, scope] = {one.name: latest.get(one.name, one) for one in found}
+        return self._stored[kind, scope]
+
+    async def types(self, queue: str) -> list[TaskType] | None:
+        """Return the task types of a queue, or None if they cannot be known."""
+        if queue not in self._types:
+            try:
+                self._types[queue] = await self._client.queues.task_types(queue)
+            except CoordError as error:
+                _raise_unless_unknowable(error)
+                self._types[queue] = None
+        return self._types[queue]
+
+    async def has_workers(self, owner: Owner) -> bool:
+        """Return whether workers may be running an owner's function."""
+        types = await self.types(owner.queue)
+        return types is None or any(one.workers for one in types if one.name == owner.function)
+
+    async def unfinished_task(self, owner: Owner) -> str:
+        """Return the ID of an unfinished task of an owner's function, or ""."""
+        try:
+            tasks = await self._client.tasks.list(
+                owner.queue, _UNFINISHED, _MAX_TASKS, omit_payload=True, omit_large=True
+            )
+        except (NotFoundError, PermissionDeniedError):
+            return ""
+        return next((one.task_id for one in tasks if one.spec.type == owner.function), "")
+
+
+def _raise_unless_unknowable(error: CoordError) -> None:
+    if not isinstance(error, PermissionDeniedError) and error.reason not in OLD_CLUSTER:
+        raise error

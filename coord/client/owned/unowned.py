@@ -1,0 +1,50 @@
+"""Stored data that no declaration owns, for `coord doctor`."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from coord.client import Client
+from coord.client.owned.cluster import Cluster
+from coord.client.owned.kinds import KINDS, Kind
+from coord.client.owned.records import Owner, Record, read_record
+
+_LEVEL: Final = 8  # of topics and schedules
+
+
+class Unowned(NamedTuple):
+    """A finding and its remedy."""
+
+    message: str
+    advice: str
+
+
+def unowned_text(kind: Kind, owner: Owner) -> Unowned:
+    """Describe the data of an owner that has disappeared."""
+    return Unowned(
+        f"{kind.describe(owner.scope, owner.name)} belongs to {owner.function!r} in queue"
+        f" {owner.queue!r}, which is no longer declared",
+        f"If the function was renamed, pass {kind.option}={owner.name!r} to its new declaration."
+        f" Otherwise delete the data with {kind.deletion(owner.scope, owner.name)}.",
+    )
+
+
+async def unowned_data(client: Client) -> list[Unowned]:
+    """Return the data of a namespace whose owner has disappeared. Raises CoordError."""
+    if (await client.cluster.level()).level < _LEVEL:
+        return []
+    record = await read_record(client) or Record()
+    cluster, found = Cluster(client, record.owners), []
+    for kind in KINDS:
+        latest = {one[1:3]: one for one in record.owners if one.kind == kind.word}
+        async for suggested in kind.find(client, "", {one.name for one in latest.values()}):
+            owner = latest.get(suggested[1:3], suggested)
+            if owner.is_dropped or (suggested.function and await _is_gone(cluster, owner)):
+                found.append(unowned_text(kind, owner))
+    return found
+
+
+async def _is_gone(cluster: Cluster, owner: Owner) -> bool:
+    """An application that is merely stopped still owns its data, so its queue must have workers."""
+    types = [one for one in await cluster.types(owner.queue) or () if one.workers]
+    return bool(types) and not any(owner.function in (one.name, *one.aliases) for one in types)

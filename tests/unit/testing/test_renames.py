@@ -1,0 +1,417 @@
+"""A rename or a move loses no subscription, schedule, conversation or receipt. Every test runs for
+each kind of stored data, and judges it by a ledger outside the product."""
+
+import asyncio
+import textwrap
+
+import pytest
+from structlog.testing import capture_logs
+
+from agentnode import Agent
+from agentnode.offline import text
+from agentnode.ownership import owners
+from coord.client import CoordError, TaskState
+from coord.client.owned import records
+from coord.client.owned.unowned import unowned_data
+from coord.integrations.chat import chat_task
+from coord.integrations.webhooks import webhook_app
+from coord.testing import LocalCluster
+from tests.support.offline import checked
+from tests.support.webhooks import SECRET, deliver
+
+
+@pytest.fixture
+async def cluster():
+    async with LocalCluster() as running:
+        yield running
+
+
+@pytest.fixture
+def logged():
+    with capture_logs() as entries:
+        yield lambda: "\n".join(f"{one['event']}: {one.get('why')}" for one in entries)
+
+
+class Feature:
+    """`use` sends one input, and `check` asserts that no input was lost or handled twice."""
+
+    option = "name"
+
+    def __init__(self, cluster):
+        self.cluster, self.client, self.ledger, self.uses = cluster, cluster.client, [], 0
+
+    def build(self, function="bill", queue="shop", module="app", body="", **options):
+        """Return an agent as another process would have it."""
+        agent = Agent(queue=queue, version=options.pop("version", ""))
+        source = textwrap.dedent(self.source).replace("NAME", function).replace("BODY", body)
+        scope = {"agent": agent, "ledger": self.ledger, "options": options, "__name__": module}
+        scope |= {"chat_task": chat_task, "webhook_app": webhook_app, "SECRET": SECRET}
+        exec(compile(source, f"{module}.py", "exec"), scope)
+        exec(f"@agent.task()\nasync def {module}_ping() -> None: ...", scope)
+        owners._in_process.discard(agent.registry._owners)
+        agent.task_under_test, agent.app = scope[function], scope.get("app")
+        return agent
+
+    async def start(self, agent):
+        self.agent, workers = agent, self.cluster.work(agent)
+        await self.cluster.advance(1)
+        return workers
+
+    async def deploy(self, *args, **options):
+        """Stop the previous workers, start new ones and send one input."""
+        if hasattr(self, "workers"):
+            await self.workers.stop()
+        self.workers = await self.start(self.build(*args, **options))
+        await self.use()
+
+    async def use(self):
+        self.uses += 1
+        await self.send()
+        await self.cluster.advance(15)
+
+    def check(self):
+        assert self.ledger == list(range(1, self.uses + 1))
+
+
+class Subscriber(Feature):
+    option, stored, fresh = "subscription", "bill@shop", "charge@shop"
+    source = """
+        @agent.subscribe("orders", **options)
+        async def NAME(number: int) -> None:
+            ledger.append(number); BODY
+    """
+
+    async def send(self):
+        await self.client.topics.publish("orders", self.uses)
+
+    async def delete(self):
+        await self.client.topics.unsubscribe("orders", self.stored)
+
+
+class Schedule(Feature):
+    stored, fresh = "bill", "charge"
+    source = """
+        @agent.schedule("*/2 * * * *", name=options.pop("name", ""))
+        @agent.task(**options)
+        async def NAME(ctx) -> None:
+            ledger.append(ctx.due_time.minute // 2); BODY
+    """.replace("(ctx)", "(ctx: __import__('agentnode').Context)")
+
+    async def send(self):
+        await self.cluster.advance(120 - self.cluster.now.timestamp() % 120)
+
+    async def delete(self):
+        await self.client.schedules.delete(self.stored)
+
+
+class Chat(Feature):
+    option, stored, fresh = "conversations", "shop/bill", "shop/charge"
+    source = """
+        @chat_task(agent, **options)
+        async def NAME(ctx, turn):
+            ledger.append(sum(one["role"] == "user" for one in turn.messages)); BODY
+    """
+
+    async def send(self):
+        await self.agent.task_under_test.submit("ann", "hello")
+
+    async def delete(self):
+        await self.client.topics.delete(f"chat/{self.stored}/ann")
+
+
+class Webhook(Feature):
+    """The provider delivers all events again each time."""
+
+    stored, fresh = "github/shop/bill", "github/shop/charge"
+    source = """
+        name = options.pop("name", None)
+        @agent.task(**options)
+        async def NAME(number: int) -> None:
+            ledger.append(number); BODY
+        app = webhook_app(NAME, provider="github", secret=SECRET, name=name)
+    """
+
+    async def send(self):
+        for number in range(1, self.uses + 1):
+            self.status = (await deliver(self.agent.app, number, f"d{number}")).status_code
+            await self.cluster.advance(1)
+
+    async def delete(self):
+        await self.client.topics.delete(f"webhook/{self.stored}")
+
+
+@pytest.fixture(params=[Subscriber, Schedule, Chat, Webhook])
+async def app(request, cluster):
+    """A feature whose first release, `bill` in queue `shop`, has handled one input."""
+    feature = request.param(cluster)
+    await feature.deploy()
+    feature.check()
+    return feature
+
+
+async def forget_owners(client):
+    """Leave the data as a release without the record has stored it."""
+    assert await client.topics.delete(records.TOPIC)
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+async def test_an_alias_takes_the_data_along_for_good(app, is_recorded):
+    if not is_recorded:
+        await forget_owners(app.client)
+    assert (await checked(app.client, app.build("charge", aliases=["bill"]))).is_safe
+    for name, aliases in ("charge", ["bill"]), ("charge", []), ("bill", []), ("pay", ["charge"]):
+        await app.deploy(name, aliases=aliases)
+        app.check()
+    assert await unowned_data(app.client) == []
+
+
+async def test_old_and_new_workers_share_the_data_during_a_rolling_rename(app):
+    old = app.agent
+    await app.start(new := app.build("charge", aliases=["bill"]))
+    for app.agent in new, old, new:
+        await app.use()
+    app.check()
+
+
+@pytest.mark.parametrize("rename", [{}, {"function": "charge", "aliases": ["bill"]}])
+async def test_a_move_takes_the_data_along(app, rename):
+    report = await checked(app.client, app.build(queue="billing", **rename))
+    assert report.is_safe
+    assert any("have stopped, and then takes over" in one for one in report.warnings)
+    await app.deploy(queue="billing", **rename)
+    app.check()
+    await app.deploy()
+    app.check()
+
+
+async def test_a_rolling_move_waits_for_the_old_workers(app, logged):
+    await app.start(app.build(queue="billing"))
+    assert "until the workers of 'bill' in queue 'shop' have stopped" in logged()
+    await app.workers.stop()
+    await app.cluster.advance(30)
+    await app.use()
+    app.check()
+
+
+@pytest.mark.parametrize("kind", [Subscriber, Chat])
+async def test_a_move_does_not_overtake_the_former_queue(cluster, kind, logged):
+    app = kind(cluster)
+    await app.deploy()
+    await app.workers.stop()
+    left = await cluster.client.tasks.submit("shop", b'["ann", "hi"]', type="bill")
+    await app.deploy(queue="billing")
+    assert (app.ledger, f"could overtake {left.task_id}" in logged()) == ([1], True)
+    await cluster.client.tasks.cancel(left.task_id)
+    await cluster.advance(60)
+    app.check()
+
+
+@pytest.mark.parametrize(
+    ("edit", "is_recorded"),
+    [
+        ({}, True),
+        ({}, False),
+        ({"body": "print()"}, True),
+        ({"module": "billing"}, True),
+        ({"queue": "billing"}, True),
+    ],
+)
+async def test_a_rename_without_an_alias_is_held_back(app, logged, edit, is_recorded):
+    if not is_recorded:
+        await app.workers.stop()
+        await forget_owners(app.client)
+    report = await checked(app.client, app.build("charge", **edit))
+    assert not report.is_safe
+    assert "pass aliases=['bill']" in text.check_text(report, ["shop"], "app")
+
+    await app.deploy("charge", **edit)
+    assert app.ledger == [1]
+    assert "pass aliases=['bill']" in logged()
+    assert getattr(app, "status", 503) == 503
+    queue, module = edit.get("queue", "shop"), edit.get("module", "app")
+    ping = await app.client.tasks.submit(queue, type=f"{module}_ping")
+    assert (await app.client.tasks.wait([ping.task_id]))[0].state is TaskState.COMPLETED
+    assert not await app.client.tasks.list(states=[TaskState.DEAD])
+
+    await app.deploy("charge", aliases=["bill"], **edit)
+    if isinstance(app, Schedule) and queue != "shop":
+        assert app.ledger == [1, 3]  # the second run waits in the former queue
+    else:
+        app.check()
+
+
+async def test_a_rename_is_held_back_while_the_old_workers_still_run(app, logged):
+    old = app.agent
+    await app.start(app.build("charge"))
+    app.agent = old
+    await app.use()
+    app.check()
+    assert "is held back" in logged()
+
+
+async def test_each_remedy_for_a_new_declaration_works(app):
+    report = await checked(app.client, app.build("charge"))
+    assert f"Otherwise pass {app.option}={app.fresh!r}" in report.held_back[0]
+    assert (await checked(app.client, app.build("charge", **{app.option: app.fresh}))).is_safe
+    await app.workers.stop()
+    await app.start(app.build("charge"))
+    await app.delete()
+    await app.cluster.advance(70)  # no restart is needed
+    app.ledger.clear()
+    await app.use()
+    assert app.ledger
+
+
+async def test_an_explicit_name_keeps_the_data_and_can_be_removed(app):
+    await app.deploy("charge", "billing", "other", "print()", **{app.option: app.stored})
+    app.check()
+    await app.deploy("charge", "billing", "other", "print()")
+    app.check()
+
+
+async def test_a_new_function_does_not_get_the_data_of_its_renamed_namesake(app):
+    await app.deploy("charge", aliases=["bill"])
+    both = app.build("charge")
+    late = app.build("bill").registry._owners._declarations
+    for one in late:
+        both.registry._owners.add(one)
+    (held,) = (await checked(app.client, both)).held_back
+    assert "belongs to 'charge' now" in held
+
+
+@pytest.mark.parametrize("queue", ["shop", "mail"])
+@pytest.mark.parametrize("is_running", [True, False])
+async def test_another_application_is_not_held_back(app, queue, is_running):
+    if not is_running:
+        await app.workers.stop()
+    report = await checked(app.client, app.build("notify", queue, "mailer", "print()"))
+    assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
+
+
+async def test_a_namesake_in_another_application_never_gets_the_data(app):
+    await app.workers.stop()
+    other = type(app)(app.cluster)
+    await other.deploy("bill", "mail", "mailer", "print()")
+    # As in every release, subscriptions and schedules need a name of their own.
+    assert other.ledger == ([] if isinstance(app, Subscriber | Schedule) else [1])
+
+
+@pytest.mark.parametrize("kind", [Chat, Webhook])
+async def test_one_program_serves_several_queues(cluster, kind):
+    """The second deployment cannot be told from a move, unless it shares a process."""
+    first, second, third, fourth = (kind(cluster) for _ in range(4))
+    await first.deploy(queue="a")
+    owners._in_process.add(first.agent.registry._owners)
+    await second.deploy(queue="b")
+    owners._in_process.discard(first.agent.registry._owners)
+    await third.deploy(queue="c")
+    await first.workers.stop()
+    await fourth.deploy(queue="d")
+    assert [one.ledger for one in (first, second, third, fourth)] == [[1]] * 4
+
+
+async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
+    assert await unowned_data(app.client) == []
+    await app.workers.stop()
+    assert await unowned_data(app.client) == []  # its application is merely stopped
+    rest = Agent(queue="shop")
+    rest.task(name="app_ping")(lambda: None)
+    report = await checked(app.client, rest)
+    assert report.is_safe
+    assert [one for one in report.warnings if repr(app.stored) in one]
+    await app.start(rest)
+    for _ in "recorded", "inferred":
+        (found,) = await unowned_data(app.client)
+        assert repr(app.stored) in found.message
+        await app.client.topics.delete(records.TOPIC)
+    await app.delete()
+    assert await unowned_data(app.client) == []
+
+
+async def test_a_rollback_does_not_replace_the_data_with_an_empty_one(cluster):
+    app = Chat(cluster)
+    await (await app.start(app.build("charge"))).stop()
+    await app.deploy("bill")
+    assert "pass aliases=['bill']" in (await checked(app.client, app.build("charge"))).held_back[0]
+
+
+async def test_a_renamed_schedule_keeps_its_pause(cluster):
+    app = Schedule(cluster)
+    await app.deploy()
+    await cluster.client.schedules.pause("bill")
+    await app.deploy("charge", aliases=["bill"])
+    assert app.ledger == [1]
+    assert [one.task.type for one in await cluster.client.schedules.list()] == ["charge"]
+
+
+async def test_a_schedule_with_only_a_new_name_does_not_run_twice(cluster, logged):
+    app = Schedule(cluster)
+    await app.deploy(name="nightly")
+    await app.deploy(name="regular")
+    assert "coord schedule delete nightly" in logged()
+    await cluster.client.schedules.delete("nightly")
+    await app.use()
+    app.check()
+
+
+async def test_a_promotion_replaces_a_schedule(cluster):
+    app = Schedule(cluster)
+    await app.deploy(version="1")
+    await app.deploy("charge", version="2")
+    app.ledger.clear()
+    await app.use()
+    assert app.ledger == [3]
+
+
+async def test_a_renamed_workflow_does_not_run_twice(cluster):
+    def build(workflow, **options):
+        agent = Agent()
+
+        @agent.task()
+        async def step() -> None: ...
+
+        @agent.schedule("*/2 * * * *", **options)
+        @agent.workflow(name=workflow)
+        def flow():
+            return step.node()
+
+        owners._in_process.discard(agent.registry._owners)
+        return agent
+
+    await build("report").put_schedules()
+    with pytest.raises(ValueError, match="pass name='report'"):
+        await build("summary").put_schedules()
+    assert await build("summary", name="report").put_schedules() == {"report": "updated"}
+
+
+async def test_many_workers_start_together_and_restarts_write_nothing(cluster):
+    app = Subscriber(cluster)
+    await app.deploy()
+    await app.workers.stop()
+    agents = [app.build("charge", aliases=["bill"]) for _ in range(20)]
+    await asyncio.gather(*map(app.start, agents))
+    await app.use()
+    app.check()
+    assert (await cluster.client.topics.get(records.TOPIC)).last_offset == 2
+
+
+@pytest.mark.parametrize("junk", [b"\xff", [], {"owners": [[1, 2, 3, 4, 5]]}, {"owners": [[]]}])
+async def test_a_damaged_record_only_makes_the_rules_stricter(cluster, junk):
+    app = Subscriber(cluster)
+    await app.deploy()
+    await cluster.client.topics.publish(records.TOPIC, junk)
+    assert not (await checked(cluster.client, app.build(queue="billing"))).is_safe
+    await app.deploy("charge", aliases=["bill"])
+    app.check()
+
+
+async def test_a_worker_that_cannot_write_the_record_still_runs(cluster, monkeypatch, logged):
+    async def refuse(client, record):
+        raise CoordError("the namespace is full", "QUOTA_EXCEEDED")
+
+    monkeypatch.setattr(owners, "write_record", refuse)
+    app = Subscriber(cluster)
+    await app.deploy()
+    await app.deploy("charge", aliases=["bill"])
+    app.check()
+    assert "could not record" in logged()
