@@ -154,7 +154,12 @@ async def test_a_start_by_name_gets_the_declared_options_unless_it_is_exempt(kin
 
     async with LocalCluster() as cluster:
         client, tasks = cluster.client, cluster.client.tasks
-        (earlier,) = await tasks.submit_many([spec])  # before the declaration
+        without_options = Agent()
+        without_options.task(name="probe")(lambda: None)
+        old = cluster.work(without_options)
+        await cluster.settle()
+        await old.stop()
+        (earlier,) = await tasks.submit_many([spec])
         if kind is not Kind.RESTART:
             await tasks.cancel(earlier.task_id)
         cluster.work(agent)
