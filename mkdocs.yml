@@ -43,6 +43,7 @@ nav:
           - guides/schedules.md
           - guides/caching.md
           - guides/deploying.md
+          - guides/changing-types.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md

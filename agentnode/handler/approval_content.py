@@ -58,8 +58,8 @@ class Content:
             return _typed_like(self.value, stored(data))
         except (*UNUSABLE, ValueError) as error:
             raise PermanentError(
-                f"{self._what} was recorded with another type ({text_of(error)}): restore that"
-                " type, or fork the task from before the request"
+                f"{self._what} was recorded with another type ({text_of(error)}). A fork from"
+                " before the request asks again"
             ) from None
 
 

@@ -33,6 +33,7 @@ from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.journal import insist
 from agentnode.replay.run import Run
 from agentnode.replay.threads import OnLoop
+from agentnode.replay.unreadable import read_or_park
 from coord.client import InvalidArgumentError
 from coord.client.journal_types import JournalCall
 from coord.client.tasks.approvals import ApprovalCalls
@@ -95,7 +96,8 @@ class Approval:
         decided(approved=decision["approved"], reason=decision["reason"][:_REASON_CHARS])
         if not decision["approved"]:
             raise ApprovalRejectedError(name, decision["by"], decision["reason"])
-        return content.as_recorded(request.outcome)
+        read = partial(content.as_recorded, request.outcome)
+        return await read_or_park(self._run, self._on_loop, read)
 
     def _call(self, name: str, content: Content) -> Call:
         if not isinstance(content.value, bytes):

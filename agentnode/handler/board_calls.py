@@ -34,9 +34,18 @@ from agentnode.replay.journal import insist
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall, OnLoop
+from agentnode.replay.unreadable import may_drop, read_or_park
 from coord.client import BoardAuthor, BoardEntry
 from coord.client.boards.requests import BoardRequests, Write, Written, written_in
-from coord.client.boards.values import Condition, Update, check_text, decoded, encode, type_like
+from coord.client.boards.values import (
+    Condition,
+    Update,
+    check_text,
+    decoded,
+    dropped,
+    encode,
+    type_like,
+)
 from coord.client.journal_types import JournalCall
 
 T = TypeVar("T")
@@ -57,13 +66,17 @@ class BoardCalls:
         self.origin = run.origin
         self._run, self._on_loop = run, on_loop
         self._name, self._workflow_id = name, workflow_id
+        # By board and key, the last value that was read with a type that ignores a field of it.
+        self._partly_read: dict[tuple[str, str, str], tuple[bytes, Any]] = {}
 
     def other(self, *, name: str = "", workflow_id: str = "") -> BoardCalls:
         """Return the calls about another board."""
         given = name or workflow_id
         if not isinstance(given, str) or not given:
             raise ValueError(f"a board's name or workflow id must be non-empty text, not {given!r}")
-        return BoardCalls(self._run, self._on_loop, name, workflow_id)
+        calls = BoardCalls(self._run, self._on_loop, name, workflow_id)
+        calls._partly_read = self._partly_read
+        return calls
 
     def watched(self, write: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
         """Return a write of an async handler, whose task fails if the write is never awaited."""
@@ -81,7 +94,7 @@ class BoardCalls:
         read = partial(self._requests().read, key)
         call = self._call("get", key, [], origin)
         outcome = await self._step(call, origin, read, lambda one: _packed([one], returns))
-        return _unpacked(outcome, returns)[0]
+        return (await self._read(outcome, returns))[0]
 
     async def entries(
         self, origin: Origin, prefix: str, returns: Any, after: str, limit: int | None, omit: bool
@@ -89,7 +102,21 @@ class BoardCalls:
         read = partial(self._requests().list, prefix, after, limit, omit_values=omit)
         call = self._call("list", prefix, [after, limit, omit], origin)
         outcome = await self._step(call, origin, read, lambda found: _packed(found, returns))
-        return _unpacked(outcome, returns)
+        return await self._read(outcome, returns)
+
+    async def _read(self, outcome: bytes, returns: Any) -> list[BoardEntry]:
+        """Return the entries in the outcome of a read, which fitted its type when it ran."""
+        stored = _unpacked(outcome)
+        found = await read_or_park(
+            self._run, self._on_loop, lambda: [decoded(one, returns) for one in stored]
+        )
+        for one in stored:
+            place = self._name, self._workflow_id, one.key
+            if one.value is not None and dropped(one.value, returns):
+                self._partly_read[place] = one.value, returns
+            elif one.value is not None:
+                self._partly_read.pop(place, None)
+        return found
 
     # ---- writes
 
@@ -111,7 +138,8 @@ class BoardCalls:
     async def update(
         self, origin: Origin, key: str, change: Callable[[Any], T], default: Any, returns: Any
     ) -> T:
-        requests, update = self._requests(), Update(key, change, default, returns)
+        requests, lost = self._requests(), list[str]()
+        update = Update(key, change, default, returns, lost.extend)
         write = Write(key)
 
         async def read() -> BoardEntry:
@@ -120,14 +148,16 @@ class BoardCalls:
 
         def compute(old: BoardEntry) -> None:
             nonlocal write
+            lost.clear()
             write = Write(key, update.apply(old), old.version, is_update=True)
 
         def send(call: JournalCall) -> Awaitable[JournalEntry | None]:
             return requests.record(write, call)
 
         call = self._call("update", key, [_identity_of(change)], origin)._replace(function=change)
-        entry = await self._command(call, origin, send, self._then(read, compute))
-        value: T = update.result(entry.outcome)
+        prepare = self._keeping_fields(origin, key, lost, self._then(read, compute))
+        result = partial(update.result, (await self._command(call, origin, send, prepare)).outcome)
+        value: T = await read_or_park(self._run, self._on_loop, result)
         return value
 
     async def _store(
@@ -141,12 +171,40 @@ class BoardCalls:
         call = call or self._call(
             what, key, [version, "", hashlib.sha256(data).hexdigest()], origin
         )
-        return await self._write(call, origin, Write(key, data, version))
+        read = self._partly_read.get((self._name, self._workflow_id, key))
+        lost = [] if read is None else dropped(*read, data)
+        prepare = self._keeping_fields(origin, key, lost) if lost else None
+        return await self._write(call, origin, Write(key, data, version), prepare)
 
-    async def _write(self, call: Call, origin: Origin, write: Write) -> Written:
-        return written_in(
-            await self._command(call, origin, partial(self._requests().record, write))
-        )
+    async def _write(
+        self, call: Call, origin: Origin, write: Write, prepare: Callable[[], Any] | None = None
+    ) -> Written:
+        send = partial(self._requests().record, write)
+        return written_in(await self._command(call, origin, send, prepare))
+
+    def _keeping_fields(
+        self, origin: Origin, key: str, lost: list[str], first: Callable[[], Any] | None = None
+    ) -> Callable[[], Any]:
+        """Return a function that calls `first`, and then parks the run if a write would drop the
+        fields in `lost`. It does not run for a write that is replayed."""
+        run, on_loop = self._run, self._on_loop
+
+        def must_park() -> bool:
+            return bool(lost) and not may_drop(run, lost, f"board key {key[:_SHOWN_CHARS]!r}")
+
+        async def board() -> None:
+            if first is not None:
+                await first()
+            if must_park():
+                await run.park(origin)
+
+        def in_thread() -> None:
+            if first is not None:
+                first()
+            if on_loop is not None and must_park():
+                on_loop(run.park(origin))
+
+        return board if on_loop is None else in_thread
 
     # ---- watches
 
@@ -188,7 +246,7 @@ class BoardCalls:
             timed_out = await waiting if self._on_loop is None else self._on_loop(waiting)
             origin = run.origin()
             call = Call(Kind.STEP, f"{name} look {count}", True, internal=True)
-        return _unpacked(outcome, condition.returns)[0]
+        return (await self._read(outcome, condition.returns))[0]
 
     async def _wait(self, origin: Origin, name: str, key: str, state: dict[str, Any]) -> bool:
         """Wait for a key to change, and return whether the deadline came first. Each run that does
@@ -310,10 +368,10 @@ def _packed(entries: Sequence[BoardEntry], returns: Any) -> bytes:
     return b"".join([json.dumps(heads, separators=(",", ":")).encode(), b"\n", *values])
 
 
-def _unpacked(outcome: bytes, returns: Any) -> list[BoardEntry]:
+def _unpacked(outcome: bytes) -> list[BoardEntry]:
     at, found = outcome.index(b"\n") + 1, []
     for head in json.loads(outcome[:at]):
         value = outcome[at : (at := at + head["size"])] if head["value"] else None
         author = head["author"] and BoardAuthor(**head["author"])
-        found.append(decoded(BoardEntry(**{**head, "value": value, "author": author}), returns))
+        found.append(BoardEntry(**{**head, "value": value, "author": author}))
     return found

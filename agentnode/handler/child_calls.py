@@ -34,6 +34,7 @@ from agentnode.replay.outcomes import stored
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
+from agentnode.replay.unreadable import read_or_park
 from coord.client import (
     Client,
     CoordError,
@@ -101,7 +102,8 @@ class ChildCall(Generic[R]):
         if failure is not None:
             raise failure
         assert self._result is not None
-        return self.kind.read(self.ids[0], self._result)
+        read = partial(self.kind.read, self.ids[0], self._result)
+        return await read_or_park(self._run, self._on_loop, read)
 
     async def settle(self, timeout_ms: int | None, *, keep_concurrency: bool = False) -> None:
         """Wait until the child has ended. Raises DeadlineError after `timeout_ms`."""

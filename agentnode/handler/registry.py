@@ -25,6 +25,7 @@ from agentnode.replay.inputs.capture import Redact
 from agentnode.replay.program import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
+from coord.client.serializer.dropping import dropped_fields, without_dropped
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -55,6 +56,9 @@ class CallForm(Protocol):
     def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
         """Return the arguments of `ctx.restart` as `arguments` takes them. Raises TypeError or
         ValueError if the function does not take them."""
+
+    def dropped(self, state: Payload) -> list[str]:
+        """Return the fields of a stored state that the function's types would drop."""
 
 
 StateKeys = Callable[[Sequence[object], Mapping[str, object]], tuple[dict[str, str], str]]
@@ -175,7 +179,10 @@ class RegistryForm:
             raise TypeError("a registry's handler takes only its payload")
         data = self._type.write(args[0]) if args else b""
         self._type.read(data)
-        return Payload(data, 0)
+        return Payload(without_dropped(self._type, data), 0)
+
+    def dropped(self, state: Payload) -> list[str]:
+        return dropped_fields(self._type, state.data)
 
     @cached_property
     def _result_type(self) -> ValueType:

@@ -42,6 +42,7 @@ from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Note, Recorded, Slot
+from agentnode.replay.unreadable import read_recorded
 from agentnode.replay.waits import Pending
 from coord.client.shielding import shielded
 
@@ -165,9 +166,7 @@ class DurableCall:
     def _write_asides(self) -> None:
         is_command = self._commits and self._call.kind is Kind.STEP
         if items := before_call(self._run, self._call, self._slot, is_command=is_command):
-            self._run.journal.submit(
-                items, lambda _: None
-            )  # the call's own write reports a failure
+            self._run.journal.submit(items, lambda _: None)  # the call's write reports a failure
 
     async def _never(self) -> Any:
         assert self._run.services.hold is not None
@@ -223,7 +222,7 @@ class DurableCall:
         else:
             await self._await_turn(recorded.position)
         self._outcome = recorded.entry.outcome
-        return read(recorded.entry)
+        return await read_recorded(run, self._origin, recorded.entry, read)
 
     async def _replay_changes(self, recorded: Recorded) -> None:
         """Wait for the turn of an outcome, and change the step's arguments as it did."""

@@ -123,6 +123,11 @@ def _write(returns: Any, value: object) -> bytes:
         raise ValueError(f"it does not match its return annotation: {error}") from None
 
 
+def is_mismatch(data: bytes) -> bool:
+    """Return whether an outcome did not match its annotation when it was recorded."""
+    return data[:_MISMATCH_BYTES] == _MISMATCH_START
+
+
 def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
     """Return a stored outcome as the declared type. Raises PermanentError if it does not fit."""
     if data[:_MISMATCH_BYTES] == _MISMATCH_START:

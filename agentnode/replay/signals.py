@@ -15,6 +15,7 @@ from agentnode.replay.events import Event, WaitOptions, event_of
 from agentnode.replay.generated import read_stably
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
+from agentnode.replay.unreadable import park_or_raise, was_accepted
 
 _T = TypeVar("_T")
 
@@ -65,6 +66,8 @@ async def next_outcome(
         try:
             return await read_stably(run, entry.stored_key, entry.outcome, partial(read, entry))
         except PermanentError as error:
+            if was_accepted(run, entry):
+                await park_or_raise(run, origin, error, entry)
             refusal = refusal_of(_refuse, [error])
         why = await DurableCall(run, refusal, origin).step()
         if on_skip is not None:

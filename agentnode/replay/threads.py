@@ -29,6 +29,7 @@ from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Slot
+from agentnode.replay.unreadable import park_or_raise
 
 OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
 """Runs a coroutine on the worker's event loop, and blocks until it has returned."""
@@ -122,7 +123,11 @@ class BlockingCall:
         self._run.replay_output(self._slot)
         self._run.replayed(recorded.position)
         self._replay_changes(entry := recorded.entry)
-        return entry.outcome, entry if as_entry else self._call.decode(entry.outcome)
+        try:
+            return entry.outcome, entry if as_entry else self._call.decode(entry.outcome)
+        except Exception as error:
+            self._on_loop(park_or_raise(self._run, self._origin, error, entry))
+            raise
 
     def _replay_changes(self, entry: JournalEntry) -> None:
         changes = recorded_changes(self._run, self._call, self._slot, entry)

@@ -54,12 +54,14 @@ from agentnode.replay.branches import HANDLER_THREAD
 from agentnode.replay.generated import read_stably, read_stably_blocking
 from agentnode.replay.inputs.recorder import INPUTS_LEVEL
 from agentnode.replay.run import Run
+from agentnode.replay.unreadable import may_drop
 from agentnode.runners.fingerprint import fingerprint_of
 from agentnode.runners.leftovers import warn_of_leftovers
 from agentnode.sdk.middleware.attempts import AroundAttempt
 from agentnode.sdk.middleware.chain import blocking
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
+from coord.client.serializer.dropping import would_drop
 
 _EXIT_FORKED = 70
 
@@ -151,9 +153,11 @@ def run_handler(handler: Handler, run: Run) -> Coroutine[Any, Any, Outcome]:
 async def check_input(handler: Handler, run: Run) -> Outcome | None:
     """Return how an attempt would end if the handler cannot read its input, without calling it."""
     try:
-        handler._arguments(await _input(handler, run), None)
+        given = await _input(handler, run)
+        _check_state(handler, run, given)
+        handler._arguments(given, None)
     except Exception as error:
-        return _outcome_of(error, handler, run.held)
+        return _outcome_of(error, handler, run)
     return None
 
 
@@ -162,15 +166,16 @@ def _fingerprint(registry: Registry, _revision: int) -> str:
     return fingerprint_of(registry)
 
 
-def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outcome:
+def _outcome_of(error: BaseException, handler: Handler, run: Run) -> Outcome:
     """Return what an exception means. A payload that a program has written was right for some
     version of the handler, so its task is parked. Any other payload that does not fit is wrong."""
-    claim = held.claim
-    if type(error) is PayloadMismatchError and (claim.payload_form or claim.workflow is not None):
+    claim = run.held.claim
+    was_right = claim.payload_form or claim.workflow is not None or run.history.restart is not None
+    if type(error) is PayloadMismatchError and was_right:
         return Unhandled(bounded(str(error)))
     members = list(members_of(error))
     if type(members[0]) is TaskRestarting and len(members) == 1:
-        return _restarted(members[0], handler, held)
+        return _restarted(members[0], handler, run.held)
     return from_exception(error, handler.permanent)
 
 
@@ -218,6 +223,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
             around = AroundAttempt(handler.middleware, handler.name, context)
             await around.enter()
         given = await _input(handler, run)
+        _check_state(handler, run, given)
         if getattr(handler.form, "has_factories", True):
             args, kwargs = await read_stably(run, *_reading(handler, given, context))
         else:
@@ -229,7 +235,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
     except BaseException as error:
         run.escaped(error)
         is_stopped = issubclass(type(error), asyncio.CancelledError) and held.cancelled.is_set()
-        outcome = Stopped() if is_stopped else _outcome_of(error, handler, held)
+        outcome = Stopped() if is_stopped else _outcome_of(error, handler, run)
     finally:
         _end_a_fork(process)
     return await _finish(run, outcome if around is None else await around.exit(outcome))
@@ -256,6 +262,20 @@ async def _input(handler: Handler, run: Run) -> Input:
         return Payload(restart.outcome, json.loads(restart.detail)["form"])
     parts = parts_of(held, run.services)
     return await handler.form.gathered(parts) if parts else payload_of(held.claim)
+
+
+def _check_state(handler: Handler, run: Run, given: Input) -> None:
+    """Raise PayloadMismatchError if the handler would lose a field of the state of a restart."""
+    if run.history.restart is None or not isinstance(given, Payload):
+        return
+    what = f"the stored state of {handler.name!r}"
+    try:
+        fields = handler.form.dropped(given)
+    except Exception as error:  # a user's validator may raise anything
+        problem = text_of(error) if isinstance(error, ValueError) else repr(error)
+        raise PayloadMismatchError(f"the code cannot read {what}: {problem}") from None
+    if fields and not may_drop(run, fields, what):
+        raise PayloadMismatchError(would_drop(fields, what))
 
 
 def _reading(
@@ -296,6 +316,7 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
             if handler.middleware:
                 around = AroundAttempt(handler.middleware, handler.name, context)
                 blocking(around.enter())
+            _check_state(handler, run, given)
             if getattr(handler.form, "has_factories", True):
                 reading = _reading(handler, given, context)
                 args, kwargs = read_stably_blocking(run, *reading, context._on_loop)
@@ -305,7 +326,7 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
                 outcome = _done(handler, context, handler.function(*args, **kwargs))
         except BaseException as error:
             run.escaped(error)
-            outcome = _outcome_of(error, handler, held)
+            outcome = _outcome_of(error, handler, run)
         _end_a_fork(process)
         return outcome if around is None else blocking(around.exit(outcome))
 

@@ -15,7 +15,8 @@ from typing import Any
 from agentnode.base.values import UNUSABLE, ValueType
 from agentnode.handler.registry import Arguments
 from coord.client import PayloadForm
-from coord.client.serializer.plain import is_record
+from coord.client.serializer.dropping import dropped_fields
+from coord.client.serializer.plain import is_record, to_json
 
 
 class PayloadReader:
@@ -50,12 +51,30 @@ class PayloadReader:
             if form:
                 raise ValueError("the task has arguments, but the function takes none")
             return (), {}
-        if len(self._types) == 1:
-            is_named = form == PayloadForm.NAMED and self._first[0].name in _keys(payload)
-            return self._by_name(payload) if is_named else self._single(payload)
-        if form == PayloadForm.NAMED or len(self._required) > 1:
+        if self._is_named(payload, form):
             return self._by_name(payload)
-        return self._single(payload) if form == PayloadForm.SINGLE else self._inferred(payload)
+        is_single = form == PayloadForm.SINGLE or len(self._types) == 1
+        return self._single(payload) if is_single else self._inferred(payload)
+
+    def dropped(self, payload: bytes, form: int) -> list[str]:
+        """Return the fields in a payload that its parameters' types would drop."""
+        if form == PayloadForm.NONE or not self._types:
+            return []
+        if not self._is_named(payload, form):
+            return dropped_fields(self._types[self._first[0].name], payload)
+        if payload.count(b"{") < 2 or not _keys(payload):
+            return []
+        found = [
+            dropped_fields(self._types[name], to_json(value))
+            for name, value in json.loads(payload).items()
+            if name in self._types  # `read` refuses any other
+        ]
+        return sorted({name for names in found for name in names})
+
+    def _is_named(self, payload: bytes, form: int) -> bool:
+        if len(self._types) == 1:
+            return form == PayloadForm.NAMED and self._first[0].name in _keys(payload)
+        return form == PayloadForm.NAMED or len(self._required) > 1
 
     def _by_name(self, payload: bytes) -> Arguments:
         arguments: Arguments = self._named_type.read(payload or b"{}")

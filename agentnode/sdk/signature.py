@@ -242,7 +242,13 @@ class TaskSignature:
         return self.result_type.write(value, complete=True)
 
     def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
-        return Payload(self.payload(self.given(args, kwargs)), self.payload_form)
+        state = Payload(self.payload(self.given(args, kwargs)), self.payload_form)
+        if self.dropped(state):  # a dict in place of a model has keys that the model ignores
+            return Payload(self.rewritten(state.data, self.payload_form), self.payload_form)
+        return state
+
+    def dropped(self, state: Payload) -> list[str]:
+        return self._reader.dropped(state.data, state.form)
 
     def with_context(self, context: object, args: Sequence[object]) -> Sequence[object]:
         """Return the arguments by position, with the context if the function takes it."""

@@ -81,14 +81,40 @@ def type_like(default: object, returns: Any) -> Any:
     return type(default) if isinstance(default, _LOST_IN_JSON) or is_record(default) else Any
 
 
-class Update:
-    """A function that computes the new value of a key from the old one."""
+def dropped(old: bytes, returns: Any, new: bytes = b"") -> list[str]:
+    """Return the fields of a stored value that are lost if it is read as `returns`, and replaced by
+    another value of that type."""
+    if returns in (Any, bytes) or new == b"null":
+        return []
+    from coord.client.serializer import dropping, typed
 
-    def __init__(self, key: str, change: Callable[[Any], Any], default: Any, returns: Any) -> None:
+    kind = typed.ValueType(returns, strict=False)
+    try:
+        fields = dropping.dropped_fields(kind, old, new)
+        if fields and new:
+            kind.read(new)
+    except ValueError:  # the new value is not derived from the old one
+        return []
+    return fields
+
+
+class Update:
+    """A function that computes the new value of a key from the old one. If that drops fields,
+    `on_drop` gets their names; the default raises ValueError."""
+
+    def __init__(
+        self,
+        key: str,
+        change: Callable[[Any], Any],
+        default: Any,
+        returns: Any,
+        on_drop: Callable[[list[str]], object] | None = None,
+    ) -> None:
         _check_plain(change, "the function of an update")
         self._key, self._change, self._default = key, change, default
         self._declared = _return_type(change) if returns is Any else returns
         self._returns = type_like(default, self._declared)
+        self._on_drop = on_drop or self._refuse_drop
         self._tries = 0
 
     def pause_s(self) -> float:
@@ -124,7 +150,19 @@ class Update:
                 " `returns=dict[int, str]`"
             )
         self.result(data)  # the caller must get no error once the value is written
+        if self._returns in (Any, bytes):
+            return data
+        from coord.client.serializer import dropping, typed
+
+        data = dropping.without_dropped(typed.ValueType(self._returns, strict=False), data)
+        if old.version and (fields := dropped(old.value, self._returns, data)):
+            self._on_drop(fields)
         return data
+
+    def _refuse_drop(self, fields: list[str]) -> None:
+        from coord.client.serializer.dropping import would_drop
+
+        raise ValueError(would_drop(fields, f"board key {self._key!r}"))
 
     def result(self, data: bytes) -> Any:
         """Return a stored value as the caller gets it."""

@@ -28,6 +28,9 @@ _PARTS: Final = (
 )
 _building: Final = threading.Lock()
 
+Adapt = Callable[[Any], Any]
+"""Gets the copy of a schema, whose parts it has already seen. Returns the replacement."""
+
 _Change = Callable[[Any, Any, str], Any]
 """Gets the copy of a schema, the class around it and its field's name. Returns the replacement."""
 
@@ -55,7 +58,12 @@ def has_factory(node: dict[str, Any]) -> bool:
 
 
 def build_reader(
-    schema: Any, type_of: Callable[[Any], Any], *, marked: bool, generated: bool
+    schema: Any,
+    type_of: Callable[[Any], Any],
+    *,
+    marked: bool,
+    generated: bool,
+    adapt: Adapt | None = None,
 ) -> SchemaValidator:
     """Return a validator that reads `marked` forms, `generated` defaults or both. `type_of` makes
     the `ValueType` of an annotation."""
@@ -66,6 +74,7 @@ def build_reader(
         return type_of(annotation).read_json(data)
 
     def change(node: Any, owner: Any, name: str) -> Any:
+        node = node if adapt is None else adapt(node)
         kind = node.get("type")
         if generated and has_factory(node):
             factory = Factory(node["default_factory"], owner, name, fields, type_of)

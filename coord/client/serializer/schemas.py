@@ -66,10 +66,10 @@ class Shapes:
         self.root = self._shape(schema.get("schema", _ANY) if self._definitions else schema)
 
     def _shape(self, schema: Schema) -> Shape:
-        validate, converts = self._validator(schema), False
+        validate, may_convert = self._validator(schema), False
         reversible, view = "serialization" in schema, schema.get("metadata", {}).get(VIEW)
         while True:
-            converts = converts or _converts(schema)
+            may_convert = may_convert or converts(schema)
             if schema["type"] == "chain":
                 schema = schema["steps"][0]
             elif _INNER.get(schema["type"]) in schema:
@@ -80,7 +80,7 @@ class Shapes:
         shape = self._unwrapped(schema, validate)
         if view is not None:
             return View(shape, view)
-        return Wrapper(shape, converts=True) if converts and not reversible else shape
+        return Wrapper(shape, converts=True) if may_convert and not reversible else shape
 
     def _unwrapped(self, schema: Schema, validate: _Validate) -> Shape:
         kind = schema["type"]
@@ -182,7 +182,7 @@ def _path(field: Schema, name: str) -> list[str | int]:
     return [*(alias[0] if isinstance(alias[0], list) else alias)]
 
 
-def _converts(schema: Schema) -> bool:
+def converts(schema: Schema) -> bool:
     """Return whether the user has asked for a conversion. Pydantic uses validators of its own to
     build paths, secrets and the like."""
     if not schema["type"].startswith("function-"):

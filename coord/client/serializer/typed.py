@@ -34,6 +34,7 @@ from coord.client.serializer.plain import (
 )
 from coord.client.serializer.readers import (
     BRANCHES,
+    Adapt,
     build_reader,
     has_factory,
     has_marked_form,
@@ -65,7 +66,7 @@ class _Compiled:
 
     def __init__(self, annotation: Any) -> None:
         self.adapter: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(annotation)
-        self._readers: dict[tuple[bool, bool], pydantic_core.SchemaValidator] = {}
+        self._readers: dict[tuple[bool, bool, Adapt | None], pydantic_core.SchemaValidator] = {}
 
     @cached_property
     def shape(self) -> Shape:
@@ -92,12 +93,17 @@ class _Compiled:
         ]
         return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
 
-    def reader(self, *, marked: bool, generated: bool) -> pydantic_core.SchemaValidator:
-        if (marked, generated) not in self._readers:
+    def is_marked(self, data: bytes) -> bool:
+        return (_BASE64_JSON in data or _CLASS_JSON in data) and self.has_marked_forms
+
+    def reader(
+        self, *, marked: bool, generated: bool, adapt: Adapt | None = None
+    ) -> pydantic_core.SchemaValidator:
+        if (key := (marked, generated, adapt)) not in self._readers:
             lax = functools.partial(ValueType, strict=False)
-            built = build_reader(self._schema, lax, marked=marked, generated=generated)
-            self._readers[marked, generated] = built
-        return self._readers[marked, generated]
+            built = build_reader(self._schema, lax, marked=marked, generated=generated, adapt=adapt)
+            self._readers[key] = built
+        return self._readers[key]
 
     @property
     def _schema(self) -> Any:
@@ -230,7 +236,7 @@ class ValueType:
     def read_json(self, data: bytes) -> Any:
         """Do the same as `read`, but read bytes as JSON too."""
         compiled = self._compiled
-        marked = (_BASE64_JSON in data or _CLASS_JSON in data) and compiled.has_marked_forms
+        marked = compiled.is_marked(data)
         generated = compiled.has_factories and generating.get() is not None
         reader: Any = compiled.adapter
         if marked or generated:
@@ -239,6 +245,12 @@ class ValueType:
             return reader.validate_json(data or b"null", strict=self._strict)
         except pydantic.ValidationError as error:
             raise ValidationError(_first_problem(error)) from None
+
+    def read_with(self, data: bytes, adapt: Adapt) -> Any:
+        """Read JSON with an adapted copy of the schema. Raises pydantic's own error."""
+        compiled = self._compiled
+        reader = compiled.reader(marked=compiled.is_marked(data), generated=False, adapt=adapt)
+        return reader.validate_json(data, strict=self._strict)
 
     @cached_property
     def _compiled(self) -> _Compiled:

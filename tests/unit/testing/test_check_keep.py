@@ -208,6 +208,12 @@ async def test_a_run_that_keeping_would_not_help_is_excluded(cluster):
     (handle,) = await start(cluster, signal)
     report = await checked(cluster.client, release("long", signal, returns=int)[0], keep=True)
     assert not report.plans
+    assert "still be parked: the code cannot read" in report.excluded[handle.task_id]
+
+    async def refuse(ctx):
+        raise ValueError("the draft is too short")
+
+    report = await checked(cluster.client, release("long", refuse)[0], keep=True)
     assert "would fail with the recorded outcomes" in report.excluded[handle.task_id]
 
     strict = Agent()
