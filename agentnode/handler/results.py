@@ -182,7 +182,7 @@ class Results(Generic[T]):
     def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
         """Let pydantic accept a plain list, so that callers can supply the results directly."""
         (kind,) = typing.get_args(source) or (Any,)
-        values = core_schema.list_schema(core_schema.nullable_schema(handler(kind)))
+        values = core_schema.list_schema(core_schema.nullable_schema(handler.generate_schema(kind)))
         # JSON has null for both None and a missing result, so the annotation decides.
         is_optional = kind in (None, type(None)) or type(None) in typing.get_args(kind)
         is_union = typing.get_origin(kind) in (None, typing.Union, types.UnionType)

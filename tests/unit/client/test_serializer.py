@@ -278,6 +278,12 @@ def test_results_of_a_map_given_by_hand(given):
     assert ([*results], len(results)) == ([LOGIN], 2)
 
 
+def test_results_of_a_type_that_builds_its_own_schema():
+    kind = ValueType(Results[SecretStr])
+    (secret,) = kind.read(kind.write([SecretStr("sesame")]))
+    assert secret.get_secret_value() == "sesame"
+
+
 def test_other_readers_still_find_the_serialization_alias():
     assert json.loads(ValueType(Camel).write(Camel(dry_run=True)))["dryRun"] is True
 
