@@ -33,6 +33,7 @@ _NO_KEEP: Final = (
 _READ_IN_A_STEP: Final = (
     "The code is unchanged, so use ctx.now(), ctx.uuid() or a step for whatever varies"
 )
+_WITHOUT_KEYS: Final = ("ctx.now", "ctx.uuid", "ctx.random")
 _NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": [], "passed": []}
 
 
@@ -127,10 +128,13 @@ def ambiguous(visit: Visit, fact: Fact) -> Change:
 
 def stale_round(visit: Visit, fact: Fact) -> Change:
     """Describe a call in a resumed loop that has taken the record of an earlier round."""
+    remedy = "Give the call a key"
+    if visit.function in _WITHOUT_KEYS:
+        remedy = "Get the value in a step with a key"
     reason = (
         f"{visit} matches entry {fact.position}, which is from an earlier round of the loop that"
-        " resumed at its checkpoint. Give the call a key that includes the round, or use"
-        " ctx.restart instead of a checkpoint"
+        f" resumed at its checkpoint. {remedy} that includes the round, or use ctx.restart instead"
+        " of a checkpoint"
     )
     return Change(reason, fact, [], visit)
 
