@@ -60,6 +60,7 @@ from coord.client.mailboxes.types import (
     request_failure,
     request_id_in,
 )
+from coord.client.topics.repeats import send_or_repeat
 from coord.common.records import dataclass
 from coord.common.tracing.baggage import BAGGAGE_HEADER
 
@@ -259,7 +260,8 @@ class Messages:
 
         async def send(call: JournalCall) -> JournalEntry:
             calls = MessageCalls(self._run.services.client())
-            return await calls.send(call, data, headers=headers, **given, **more)
+            send_data = partial(calls.send, call, headers=headers, **given, **more)
+            return await send_or_repeat(value, given.get("message_id"), send_data, data)
 
         recorded: dict[str, Any] = json.loads((await self._perform(call, send)).detail)
         return recorded

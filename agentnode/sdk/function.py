@@ -24,6 +24,7 @@ from agentnode.sdk.middleware.operation import Middleware
 from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, overridden, rates_of, spec_of
+from agentnode.sdk.repeats import submit_or_repeat
 from agentnode.sdk.run_specs import CONFLICT, digest_of, run_spec
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.subscriptions import MessageTasks
@@ -292,12 +293,15 @@ class TaskFunction(Generic[P, R]):
 
     async def _send(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()
-        async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
+
+        def submit(specs: Sequence[TaskSpec]) -> Awaitable[list[SubmittedTask]]:
             if max([len(spec.payload) for spec in specs], default=0) <= MAX_INLINE_BYTES:
-                tasks = await _submit(client, specs, self._version)
-            else:
-                submit = functools.partial(_submit, client, version=self._version)
-                tasks = await submit_in_batches(client, specs, submit)
+                return _submit(client, specs, self._version)
+            batch = functools.partial(_submit, client, version=self._version)
+            return submit_in_batches(client, specs, batch)
+
+        async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
+            tasks = await submit_or_repeat(client, self._signature, specs, submit)
         return [
             Handle(
                 task.task_id, self._connections, self._signature.result_type, existed=task.existed

@@ -27,6 +27,7 @@ from coord.client.paging import Pager
 from coord.client.task_spec import TaskSpec
 from coord.client.tasks.convert import spec_message
 from coord.client.topics.deliveries import Source
+from coord.client.topics.repeats import send_or_repeat
 from coord.client.topics.topics import Topics
 from coord.client.topics.types import DeadLetter, Published
 from coord.client.transport.channel import ClientMethod
@@ -313,11 +314,13 @@ class Mailboxes:
     ) -> pb.SendMessageResponse:
         group = fields.get("group")
         topic = TOPIC_PREFIX + fields["mailbox"] if group is None else f"group/{group}"
-        data = await upload_value(self._core, data_of(value), timeout_ms, topic=topic)
         headers = {SENDER: sender} if sender else None
-        reply: pb.SendMessageResponse = await write(
-            self._core, SEND, timeout_ms, value=data, headers=headers, **fields
-        )
+
+        async def send(data: bytes) -> Any:
+            data = await upload_value(self._core, data, timeout_ms, topic=topic)
+            return await write(self._core, SEND, timeout_ms, value=data, headers=headers, **fields)
+
+        reply: pb.SendMessageResponse = await send_or_repeat(value, fields.get("message_id"), send)
         return reply
 
 

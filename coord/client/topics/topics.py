@@ -25,6 +25,7 @@ from coord.client.topics.convert import (
 )
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.dispatching import Dispatcher
+from coord.client.topics.repeats import send_or_repeat
 from coord.client.topics.types import (
     DeadLetter,
     Delivery,
@@ -136,10 +137,14 @@ class Topics:
         `message_id` the topic still remembers is not stored again. With `expected_offset`, the call
         raises FailedPreconditionError (OFFSET_MISMATCH) unless that is the topic's last offset, or
         0 for a topic that never had a message. Concurrent calls share requests."""
-        message = NewMessage(topic, value, key, message_id, headers, expected_offset, create)
-        item = await message_to_send(self._core, message, timeout_ms)
-        deadline = self._core.deadline(timeout_ms)
-        return (await self._publisher.ask((item,), item.ByteSize(), deadline))[0]
+
+        async def send(data: bytes) -> Published:
+            message = NewMessage(topic, data, key, message_id, headers, expected_offset, create)
+            item = await message_to_send(self._core, message, timeout_ms)
+            deadline = self._core.deadline(timeout_ms)
+            return (await self._publisher.ask((item,), item.ByteSize(), deadline))[0]
+
+        return await send_or_repeat(value, message_id, send)
 
     async def publish_many(
         self, messages: Iterable[NewMessage], *, timeout_ms: Duration | None = None
