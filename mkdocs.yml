@@ -94,6 +94,7 @@ nav:
       - operations/monitoring.md
       - operations/web.md
       - operations/alerts.md
+      - guides/failed-runs.md
       - operations/parked-runs.md
       - operations/dask.md
       - operations/autoscaling.md

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from coord.cli.amounts import AMOUNT
+from coord.cli.causes import find_cause
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.history.views import FromHistory, pointing_to_history, show_run
 from coord.cli.output import note
@@ -35,6 +36,7 @@ from coord.cli.tasks.views import (
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
 from coord.cli.values import json_argument, payload_argument
 from coord.client import BulkAction, BulkPlan, CoordError, TaskFilter, TaskState
+from coord.client.diagnosis.failures import has_failed
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -271,16 +273,21 @@ def _report_still_dead(dead: BulkPlan, requeued: int, limit: int) -> None:
 
 @remote(app, "explain")
 async def explain(cli: Remote, task_id: TaskId) -> None:
-    """Explain why a task is not running, or why it is dead and what you can do about it."""
+    """Explain why a task is not running, or why it is dead and what you can do about it.
+
+    The command follows children and workflows to the call that failed first, or to the descendant
+    that waits for a budget."""
     async with cli.client() as client:
-        found = await client.tasks.explain(task_id)
-        dead = found.state in {TaskState.DEAD, TaskState.CANCELLED}
-        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True) if dead else None
+        found, task = await client.tasks.explain(task_id), None
+        if found.state in {TaskState.DEAD, TaskState.CANCELLED} or found.relatives.children:
+            task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
+        cause = await find_cause(client, task)
+    task = task if task is not None and has_failed(task) else None
     if cli.out.is_json:
-        cli.out.json(explanation_json(task_id, found, task))
+        cli.out.json(explanation_json(task_id, found, task) | cause.json)
     else:
         cli.out.line(found.summary)
-        cli.out.facts(explanation_facts(found, task))
+        cli.out.facts(explanation_facts(found, task) | cause.facts)
 
 
 remote(app, "journal")(journal)

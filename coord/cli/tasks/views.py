@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -206,7 +205,6 @@ def explanation_json(task_id: str, found: TaskExplanation, task: Task | None) ->
             "max_attempts": task.max_attempts,
             "lost_leases": task.lost_leases,
             "last_error": task.last_error,
-            "advice": advice(task),
         }
     )
     return {
@@ -254,19 +252,8 @@ def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, ob
             "lost leases": task.lost_leases or "",
             "last error": Lines(task.last_error),
             "finished": moment(task.finished_unix_ms),
-            "what to do": Lines(advice(task)),
         }
     return facts
-
-
-def advice(task: Task) -> str:
-    """Return what brings back a task that ended without a result."""
-    if task.workflow_id:  # whether it can run again depends on its workflow
-        return f"`coord workflow explain {shlex.quote(task.workflow_id)}` shows how to continue"
-    once = f"'coord task retry {task.task_id}' retries it with fresh attempts"
-    if task.state is not TaskState.DEAD:
-        return once
-    return f"{once};\n'coord task redrive {task.queue}' retries all dead tasks in its queue"
 
 
 def moment(unix_ms: int) -> str:

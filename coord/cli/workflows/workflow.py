@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.amounts import AMOUNT
+from coord.cli.causes import find_cause
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.history.views import FromHistory, pointing_to_history, show_run
 from coord.cli.output import bytes_cell, note
@@ -49,6 +50,7 @@ from coord.client import (
     Workflow,
     WorkflowState,
 )
+from coord.client.diagnosis.runs import read_run
 from coord.common.terminal.options import whole
 
 STATES = tuple(str(state) for state in WorkflowState if state)
@@ -324,9 +326,10 @@ async def history(
 
 @remote(app, "explain")
 async def explain(cli: Remote, workflow_id: WorkflowId) -> None:
-    """Explain what a workflow's nodes are waiting for."""
+    """Explain what a workflow's nodes are waiting for, or which call failed first."""
     async with cli.client() as client:
         found = await client.workflows.explain(workflow_id)
+        cause = await find_cause(client, await read_run(client, "workflow", workflow_id))
     if cli.out.is_json:
         nodes = [
             {
@@ -343,6 +346,7 @@ async def explain(cli: Remote, workflow_id: WorkflowId) -> None:
                 "state": str(found.state),
                 "summary": found.summary,
                 "nodes": nodes,
+                **cause.json,
             }
         )
         return
@@ -350,6 +354,8 @@ async def explain(cli: Remote, workflow_id: WorkflowId) -> None:
     for one in found.nodes:
         names = f": {', '.join(one.waits_for)}" if one.waits_for else ""
         cli.out.line(f"  {one.node}: {one.reason}{names}")
+    if cause.facts:
+        cli.out.facts(cause.facts)
 
 
 app.add_typer(definitions)

@@ -25,6 +25,9 @@ from coord.client import (
     Workflow,
     WorkflowState,
 )
+from coord.client.diagnosis.failures import diagnose_failure, has_failed
+from coord.client.diagnosis.runs import AnyRun, read_run
+from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.runs.bursts import call_latest, latest
 from coord.client.tasks.task_types import options_shown, type_warnings
 from coord.client.transport.retry import Deadline
@@ -294,12 +297,20 @@ class _Tools:
             return await self._purged(id, kind, error)
         nodes = [{"node": one.node, "reason": _short(one.reason)} for one in found.nodes[:_LISTED]]
         shown = {"nodes": nodes, "truncated": len(found.nodes) > _LISTED}
+        shown |= await self._cause(await read_run(self._client, "workflow", id))
         return {"id": id, "state": str(found.state), "summary": found.summary, **shown}
+
+    async def _cause(self, run: AnyRun | None) -> Json:
+        if run is not None and has_failed(run):
+            return {"first_failure": (await diagnose_failure(self._client, run)).as_json()}
+        held = None if run is None else await find_held_descendant(self._client, run)
+        return {} if held is None else {"held_up_by": held.as_json()}
 
     async def _explain_task(self, task_id: str) -> Json:
         task = await latest(self._client, task_id)
         found = await self._client.tasks.explain(task_id := task.task_id)
         facts = _task_json(task) | {"summary": found.summary, "reasons": list(found.reasons)}
+        facts |= await self._cause(task)
         if task.state is TaskState.SUSPENDED:  # its last step often has the question
             entries = await self._client.journal.read(task_id, omit_outcomes=True)
             for step in [one for one in entries if one.state is JournalState.STEP][-1:]:

@@ -9,9 +9,9 @@ import ast
 import re
 import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from coord.client import (
     Blocker,
@@ -28,8 +28,13 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.client.diagnosis.failures import Failure, diagnose_failure
+from coord.client.diagnosis.runs import AnyRun, id_of, kind_of
+from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.journal_types import CHANGED_REASON
 from coord.web.dashboard import formats
+from coord.web.dashboard.failures import failure_links, run_link
+from coord.web.dashboard.links import Input, Link, Remedy, sentence
 from coord.web.dashboard.settings_form import fingerprint
 from coord.web.dashboard.visit import Visit
 
@@ -45,53 +50,19 @@ _STARTED: Final = (NodeState.OPEN, NodeState.COMPENSATING)
 _OF_LIMITS: Final = {"limit": "slots", "budget": "budget", "rate": "rate"}
 
 
-class Input(NamedTuple):
-    """A field in the dialog of a remedy: the arguments of the macro `field`."""
-
-    name: str
-    label: str
-    value: object = ""
-    type: str = "text"
-    hint: str = ""
-    required: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Remedy:
-    """A button. It runs `action` with `fields` and `inputs`, or it opens `href`."""
-
-    label: str
-    action: str = ""
-    fields: Mapping[str, object] = field(default_factory=dict)
-    inputs: Sequence[Input] = ()
-    confirm: str = ""
-    href: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Link:
-    """One thing in a chain. It waits for the next one, unless it is a `root`. The last link is
-    always a root. `command` is a remedy that only a terminal can apply."""
-
-    subject: str
-    text: str
-    href: str = ""
-    remedies: Sequence[Remedy] = ()
-    command: str = ""
-    tone: str = "wait"
-    root: bool = False
-
-
-async def task_chain(visit: Visit, task: Task | str) -> list[Link]:
-    """Return why a task is not making progress."""
-    return await _Walk(visit).task(task)
+async def task_chain(visit: Visit, task: Task, failure: Failure | None = None) -> list[Link]:
+    """Return why a task is not making progress. Pass its `failure` if you have it."""
+    walk = _Walk(visit, failure)
+    return await walk.with_held_descendant(task, await walk.task(task))
 
 
 async def workflow_chain(
-    visit: Visit, workflow: Workflow | str, node: str = "", why: WorkflowExplanation | None = None
+    visit: Visit, workflow: Workflow, node: str = "", why: WorkflowExplanation | None = None
 ) -> list[Link]:
     """Return what a workflow, or one of its nodes, waits for. Pass `why` if you have it."""
-    return await _Walk(visit).workflow(workflow, node, why)
+    walk = _Walk(visit)
+    links = await walk.workflow(workflow, node, why)
+    return links if node else await walk.with_held_descendant(workflow, links)
 
 
 async def queue_chain(visit: Visit, queue: str) -> list[Link]:
@@ -116,18 +87,6 @@ def signal_remedy(kind: str, run_id: str, name: str = "") -> Remedy:
     return Remedy("Send signal", f"{kind}/signal", {"id": run_id}, inputs)
 
 
-def retry_remedy(task: Task) -> Remedy:
-    """Return the button that runs a task again. A node's task is retried through its workflow."""
-    if task.workflow_id and task.node not in {"on_failure", "on_exit"}:
-        return Remedy("Retry node", "workflow/retry", {"id": task.workflow_id, "node": task.node})
-    return Remedy("Retry", "task/retry", {"id": task.task_id})
-
-
-def sentence(text: str) -> str:
-    """Return a clause of the cluster as a sentence."""
-    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
-
-
 def _quoted_after(prefix: str, text: str) -> str:
     """Return the name that the cluster quotes after `prefix`, or ""."""
     found = re.search(f"{re.escape(prefix)} ({_QUOTED})", text)
@@ -142,8 +101,9 @@ def _joined(link: Link, causes: Sequence[Link]) -> list[Link]:
 
 
 class _Walk:
-    def __init__(self, visit: Visit) -> None:
+    def __init__(self, visit: Visit, failure: Failure | None = None) -> None:
         self._visit = visit
+        self._failure = failure
         self._client = visit.client
         self._url = visit.url
         self._path: list[str] = []
@@ -160,6 +120,20 @@ class _Walk:
         return await self._once(
             "workflow", workflow_id, partial(self._workflow, workflow, node, why)
         )
+
+    async def with_held_descendant(self, run: AnyRun, links: list[Link]) -> list[Link]:
+        """Add the descendant that holds up a run, if the chain has followed other branches."""
+        held = None if run.finished else await find_held_descendant(self._client, run)
+        if held is None or f"Task {id_of(held.path[-1])}" in self._seen:
+            return links
+        waiting = [run_link(self._visit, one, "It is waiting.", "wait") for one in held.path[1:-1]]
+        cause = await _Walk(self._visit).task(id_of(held.path[-1]))
+        return [replace(links[0], root=False), *waiting, *cause, *links[1:]]
+
+    async def _diagnose(self, run: AnyRun) -> Failure:
+        if self._failure is None or self._failure.path[0] is not run:
+            self._failure = await diagnose_failure(self._client, run)
+        return self._failure
 
     async def _once(
         self, kind: str, run_id: str, explain: Callable[[], Awaitable[list[Link]]]
@@ -197,6 +171,8 @@ class _Walk:
             self._task_remedies(task, why),
             tone=formats.tone(why.state),
         )
+        if why.state is TaskState.DEAD and task.state is TaskState.DEAD:
+            return failure_links(self._visit, await self._diagnose(task), link)
         return _joined(link, await self._causes(task, why))
 
     def _task_remedies(self, task: Task, why: TaskExplanation) -> list[Remedy]:
@@ -207,13 +183,10 @@ class _Walk:
             names = [name for name in task.waits_for if not name.startswith("$")]
             signals = [signal_remedy("task", task.task_id, names[0])] if names else []
             return [*self._reviews(task), *signals]
-        if why.state is not TaskState.DEAD:
-            return []
-        found = [retry_remedy(task)]
-        if "BLOCKS_KEY" in why.reasons:
+        if why.state is TaskState.DEAD and "BLOCKS_KEY" in why.reasons:
             question = "The task is given up, and the next task with its key starts."
-            found.append(Remedy("Cancel task", "task/cancel", own, confirm=question))
-        return found
+            return [Remedy("Cancel task", "task/cancel", own, confirm=question)]
+        return []
 
     def _reviews(self, task: Task) -> list[Remedy]:
         asked = [re.fullmatch(r"\$approval:(\d+):(.+)", name) for name in task.waits_for]
@@ -393,9 +366,8 @@ class _Walk:
                 text = text.rpartition(" Resume it with")[0]
                 link = replace(link, text=f"It {text}", remedies=[redrive])
             failed = [one for one in workflow.nodes if one.state is NodeState.FAILED]
-            return _joined(
-                link, [self._failed(run_id, one, resumable) for one in failed[:_MAX_BRANCHES]]
-            )
+            links = [self._failed(run_id, one, resumable) for one in failed[:_MAX_BRANCHES]]
+            return _joined(link, await self._with_failure(workflow, links))
         if node:
             return await self._upstream(run_id, nodes, reasons, node)
         started = [one for one in nodes.values() if one.state in _STARTED]
@@ -403,7 +375,22 @@ class _Walk:
         causes: list[Link] = []
         for one in started[:_MAX_BRANCHES]:
             causes += await self._node(run_id, one, reasons.get(one.name))
+        if any(one.asks for one in started):
+            causes = await self._with_failure(workflow, causes)
         return _joined(link, causes)
+
+    async def _with_failure(self, workflow: Workflow, links: list[Link]) -> list[Link]:
+        """Continue the link of a failed node, if its error began in a step or a descendant."""
+        failure = await self._diagnose(workflow)
+        if len(failure.path) < 2 or (len(failure.path) == 2 and not failure.place):
+            return links
+        child, below = failure.path[1], failure._replace(path=failure.path[1:])
+        named = f"{kind_of(child)} {id_of(child)} ".lower()
+        cause = failure_links(self._visit, below)
+        for at, link in enumerate(links):
+            if named in link.text.lower():
+                return [*links[:at], replace(link, root=False), *cause, *links[at + 1 :]]
+        return [*cause, *links]
 
     async def _upstream(
         self,

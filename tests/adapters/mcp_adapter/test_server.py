@@ -22,6 +22,7 @@ from coord.client import Client
 from coord.integrations.mcp import create_server, http_app
 from coord.testing import LocalCluster
 from tests.support.asgi import served
+from tests.support.fan_out import FanOut
 from tests.support.pages import Page, Shell
 from tests.support.rpc import local_node
 
@@ -108,6 +109,20 @@ async def test_task_types_are_listed_and_suggested(cluster: LocalCluster) -> Non
         assert found["payload_schema"] == {"type": "integer"}
         answer = await call(assistant, "submit", queue="default", type="repaet")
         assert "did you mean 'repeat'?" in answer["warning"]
+
+
+async def test_a_failed_run_is_explained_down_to_its_first_failure(cluster: LocalCluster) -> None:
+    app = FanOut()
+    app.malformed.add("b")
+    cluster.work(app.agent)
+    await app.pipeline.start(["a", "b"], id="run")
+    await cluster.advance(5)
+    async with mcp.Client(create_server(cluster.client)) as assistant:
+        failure = (await call(assistant, "explain", id="run"))["first_failure"]
+        parent, child = [one["id"] for one in failure["path"][1:]]
+        assert failure["commands"] == [f"coord task retry {child} --from 1"]
+        below = (await call(assistant, "explain", id=parent))["first_failure"]
+        assert below["path"] == failure["path"][1:]
 
 
 async def test_a_workflow_is_started_and_signalled(cluster: LocalCluster) -> None:

@@ -148,6 +148,7 @@ def test_explain_says_why_a_task_is_dead_and_what_to_do(cli: Cli) -> None:
         "tasks.explain": TaskExplanation(
             TaskState.DEAD, "Task t1: it is DEAD.", ("FINISHED", "ATTEMPTS_USED"), 0, 0, 1
         ),
+        "journal.read": [],
         "tasks.get": make_task(
             state=TaskState.DEAD, attempt=3, lost_leases=1, last_error="Boom: x\n  File y"
         ),

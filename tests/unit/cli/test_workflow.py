@@ -271,7 +271,7 @@ def test_results_are_printed_before_all_have_come(cli: Cli) -> None:
 def test_an_explanation_names_what_a_node_waits_for(cli: Cli) -> None:
     reason = NodeReason("pages", NodeState.BLOCKED, "it comes after others", ("plan",))
     found = WorkflowExplanation(WorkflowState.RUNNING, "Workflow 'r1' is running.", (reason,))
-    cli.client.replies["workflows.explain"] = found
+    cli.client.replies |= {"workflows.explain": found, "workflows.get": workflow(nodes=())}
     assert "pages: it comes after others: plan" in cli("workflow", "explain", "r1").out
     shown = cli("workflow", "explain", "r1", "-o", "json").json
     assert shown["nodes"][0]["waits_for"] == ["plan"]

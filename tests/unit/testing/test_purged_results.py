@@ -90,6 +90,13 @@ async def test_every_wait_for_tasks_mixes_purged_and_live_ones(cluster: LocalClu
     assert "19" in await Shell(cluster.client.endpoints).run(f"coord task wait {ids[-1]}")
 
 
+@pytest.mark.slow
+async def test_a_thousand_purged_results_are_gathered(cluster: LocalCluster) -> None:
+    handles = await echo.map(range(1_000))
+    await purge(cluster)
+    assert await gather(*handles) == [*range(1_000)]
+
+
 async def test_a_purged_failure_is_raised_unless_a_retry_may_be_missing(
     cluster: LocalCluster,
 ) -> None:

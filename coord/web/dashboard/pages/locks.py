@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from coord.client import LockExplanation, WaitLink
 from coord.client.primitives.listing import Primitive
-from coord.web.dashboard import explain
+from coord.web.dashboard.links import Link, Remedy
 from coord.web.dashboard.reading import optional, paged
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Visit
@@ -127,11 +127,11 @@ def _tabs(visit: Visit, current: str) -> list[tuple[str, str, bool]]:
     return [(name.capitalize(), url, name == current) for name, url in urls.items()]
 
 
-def _chain(visit: Visit, why: LockExplanation) -> list[explain.Link]:
+def _chain(visit: Visit, why: LockExplanation) -> list[Link]:
     """Return the first waiter, followed by a deadlock cycle or else by the holders."""
     info, cycle = why.lock, why.cycle
     first = info.waiters[0]
-    links = [explain.Link(first.holder or f"Session {first.session_id}", "It is next in line.")]
+    links = [Link(first.holder or f"Session {first.session_id}", "It is next in line.")]
     if len(cycle) > 1:
         following = (*cycle[1:], cycle[0])
         links += [_in_cycle(visit, *pair) for pair in zip(cycle, following, strict=True)]
@@ -140,7 +140,7 @@ def _chain(visit: Visit, why: LockExplanation) -> list[explain.Link]:
         what = f"{one.permits} of {info.limit} permits" if info.limit else f"the {info.kind}"
         until = "stops refreshing it" if one.remaining_ms else "loses its session"
         links.append(
-            explain.Link(
+            Link(
                 one.holder or f"Session {one.session_id}",
                 f"It holds {what} until it releases its grant or {until}.",
                 remedies=[_remedy(info.kind, info.name, one.fencing_token)],
@@ -150,8 +150,8 @@ def _chain(visit: Visit, why: LockExplanation) -> list[explain.Link]:
     return links
 
 
-def _in_cycle(visit: Visit, link: WaitLink, following: WaitLink) -> explain.Link:
-    return explain.Link(
+def _in_cycle(visit: Visit, link: WaitLink, following: WaitLink) -> Link:
+    return Link(
         link.holder or f"Session {link.session_id}",
         f"Deadlock cycle: its session holds {link.kind} {link.name} and waits for "
         f"{following.kind} {following.name}.",
@@ -161,6 +161,6 @@ def _in_cycle(visit: Visit, link: WaitLink, following: WaitLink) -> explain.Link
     )
 
 
-def _remedy(kind: str, name: str, token: int) -> explain.Remedy:
+def _remedy(kind: str, name: str, token: int) -> Remedy:
     fields = {"kind": kind, "name": name, "token": token}
-    return explain.Remedy("Release", "lock/release", fields, confirm=_WARNING)
+    return Remedy("Release", "lock/release", fields, confirm=_WARNING)

@@ -12,6 +12,7 @@ from coord.client import JournalEntry, MailboxAgent, MailboxInfo, NotFoundError,
 from coord.client.history.costs import ModelCall
 from coord.client.history.window import read_turn
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL, SUBSCRIPTION, TOPIC_PREFIX
+from coord.client.runs.entries import note_of
 from coord.web.dashboard import explain
 from coord.web.dashboard.pages.topics import dead_letter_previews, message_previews
 from coord.web.dashboard.reading import optional
@@ -27,7 +28,7 @@ from coord.web.dashboard.story.records import (
     read_task,
 )
 from coord.web.dashboard.story.spending import facts_of, read_total
-from coord.web.dashboard.story.steps import note_of, steps_of
+from coord.web.dashboard.story.steps import steps_of
 from coord.web.dashboard.story.turns import restarts_of
 from coord.web.dashboard.visit import Visit
 

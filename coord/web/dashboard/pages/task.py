@@ -16,11 +16,14 @@ from coord.client import (
     OutputReset,
     TaskState,
 )
+from coord.client.diagnosis.failures import diagnose_failure, has_failed
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
 from coord.common.escapes import escape_text, json_text
 from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
+from coord.web.dashboard.failures import recovery
+from coord.web.dashboard.links import retry_remedy
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.story.chosen import read_input
@@ -39,7 +42,9 @@ _FINISHED_REFRESH_MS: Final = 10_000
 @section.page("task", title="Task", nav="runs", refresh_ms=2_000)
 async def task_page(visit: Visit) -> dict[str, object]:
     task = await _named_task(visit)
-    live, story = task.live, await task_story(visit, task)
+    live = task.live
+    failure = await diagnose_failure(visit.client, live) if live and has_failed(live) else None
+    story = await task_story(visit, task, failure)
     end_ms = task.finished_ms or max(visit.now_ms, live.since_unix_ms if live else 0)
     spans = timeline.attempt_spans(task.submitted_ms, end_ms, task.attempts)
     waited_ms = sum(span.length_ms for span in spans if span.tone == "wait")
@@ -49,11 +54,11 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "task": task,
         "story": story,
         "mailbox": task.labels.get(MAILBOX_LABEL, ""),
-        "chain": await explain.task_chain(visit, live) if live and waits else [],
+        "chain": await explain.task_chain(visit, live, failure) if live and waits else [],
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
-        "retry": live and explain.retry_remedy(live),
+        "retry": live and failure and (recovery(visit, failure) or retry_remedy(live)),
         "signal": explain.signal_remedy("task", task.id),
         "refresh_ms": 2_000 if story.is_running else _finished_refresh_ms(task),
     }

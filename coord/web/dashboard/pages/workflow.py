@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, WorkflowNode
 from coord.web.dashboard import explain, formats, graph, timeline
+from coord.web.dashboard.links import Link
 from coord.web.dashboard.pages.boards import entries as board_entries
 from coord.web.dashboard.recorded import if_recorded
 from coord.web.dashboard.rendering import download
@@ -125,7 +126,7 @@ async def _events(
 
 async def _explained(
     visit: Visit, workflow: Workflow, node: WorkflowNode | None
-) -> tuple[list[explain.Link], set[str]]:
+) -> tuple[list[Link], set[str]]:
     """Return the explain chain, and the open nodes of which no task is on a worker."""
     if workflow.cleaned_up and formats.tone(workflow.state) != "bad":
         return [], set()

@@ -8,15 +8,18 @@ from functools import partial
 from typing import Final
 
 from coord.client import Client
+from coord.client.diagnosis.failures import has_failed
+from coord.client.runs.entries import note_of
 from coord.client.runs.input_reading import read_inputs
 from coord.client.runs.inputs import StepInputs
+from coord.client.tasks.recovery.rewinding import can_retry_from
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import if_available
 from coord.web.dashboard.story.content import Content, arguments_content, outcome_content
 from coord.web.dashboard.story.conversation import as_text, parsed
 from coord.web.dashboard.story.records import TaskRecord, read_entry
 from coord.web.dashboard.story.spending import facts_of
-from coord.web.dashboard.story.steps import Step, note_of, verdict_of
+from coord.web.dashboard.story.steps import Step, verdict_of
 from coord.web.dashboard.visit import Visit
 
 _NOT_RECORDED: Final = "Not recorded. Agent(record_inputs=True) records the arguments of steps."
@@ -34,6 +37,7 @@ class Chosen:
     calls: list[list[str]] = field(default_factory=list)  # facts about each model call
     notice: tuple[str, str] | None = None  # a text and its tone
     review_url: str = ""
+    retry_url: str = ""  # of the preview for a retry from this step
 
 
 async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | None:
@@ -59,6 +63,8 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
         title = "Error"
     outcome = outcome_content(entry.outcome or entry.detail.encode(), is_reply=title == "Reply")
     chosen.sections.append((title, outcome, download() if entry.outcome else ""))
+    if task.live and has_failed(task.live) and not task.turn and can_retry_from(entry):
+        chosen.retry_url = visit.url("retry", id=task.id, entry=entry.number)
     if step.kind == "approval":
         await _add_decision(visit, chosen)
     return chosen

@@ -9,23 +9,17 @@ from typing import Final
 
 from coord.client import JournalEntry, JournalState, RunAttempt
 from coord.client.history.costs import ModelCall
-from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_aside, is_discarded
+from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_discarded
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
+from coord.client.runs.entries import SHOWN_NOTES, adapter_call, is_internal, name_of, note_of
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.web.dashboard.story.conversation import parsed
 from coord.web.dashboard.timeline import Span
 
-_ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}(?=(#\d+)?$)")
-_OF_ADAPTER: Final = re.compile(r"(.+?)(?:\[[^]]+\])?#\d+@[0-9a-f]{12}")
 _TOOL: Final = re.compile(r"(?:.*\.call_)?tool:(.+)")
 _GRAPH_TURN: Final = re.compile(r"langgraph/[0-9a-f]+/(\d{1,9})")
 _CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
-_BOOKKEEPING: Final = re.compile(
-    r"child (t\d+(-[0-9a-f]{32})?|[0-9a-f]{24,}) [a-z]+ \d+"
-    r"|(child \S+|agent_run|begin_graph):[\w-]{8,}(#\d+)?"
-    r"|needs_approval:.*@[0-9a-f]{12}|\$reply:\d+:arrived|board\..* look \d+"
-)
-# By the first field of an entry's hint. Entries with any other note are only for a replay.
+# By the first field of an entry's hint.
 _NOTES: Final = {
     "failed": ("failed", "bad"),
     "cancelled": ("cancelled", "idle"),
@@ -45,7 +39,6 @@ _STATES: Final = {
     JournalState.WAITED: ("wait", "", "wait"),
     JournalState.TIMED_OUT: ("wait", "timed out", "wait"),
 }
-_SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
 
 
 @dataclass(slots=True)
@@ -68,11 +61,6 @@ class Step:
         return found[1] if (found := _CHILD_WAIT.fullmatch(self.entry.key)) else ""
 
 
-def note_of(entry: JournalEntry) -> str:
-    """Return what an entry says about a call, such as "failed"; empty if it is the outcome."""
-    return entry.hint.partition(";")[0]
-
-
 def steps_of(
     from_ms: int, entries: Sequence[JournalEntry], attempts: Iterable[RunAttempt]
 ) -> list[Step]:
@@ -82,7 +70,7 @@ def steps_of(
     steps, at_ms = [_step_of(entry) for entry in entries], from_ms
     for step in steps:
         _, end_ms, tone = step.span
-        if step.kind != "signal" and note_of(step.entry) in ("", *_NOTES):
+        if step.kind != "signal" and note_of(step.entry) in SHOWN_NOTES:
             lease_ms = 0 if tone == "wait" else began_ms.get(step.entry.fencing_token, 0)
             took_ms = step.entry.duration_ms or max(0, end_ms - max(at_ms, lease_ms))
             if end_ms - took_ms == at_ms - 1:  # a duration is rounded up, so they did not overlap
@@ -96,7 +84,7 @@ def steps_of(
 def _step_of(entry: JournalEntry) -> Step:
     kind, note, tone = _STATES.get(entry.state, ("step", "unknown", "idle"))
     note, tone = _NOTES.get(note_of(entry), (note, tone))
-    name = _name_of(entry)
+    name = name_of(entry)
     if is_discarded(entry):
         kind, signal = discarded_as(entry)
         name, note, tone = signal if kind == "signal" else name, "discarded", "idle"
@@ -114,26 +102,11 @@ def _step_of(entry: JournalEntry) -> Step:
         kind, name = "model", name.partition("#")[0]
         if entry.hint == OBSERVED_FAILURE_HINT:
             note, tone = _NOTES["failed"]
-    elif adapted := _OF_ADAPTER.fullmatch(name):
-        tool = _TOOL.fullmatch(adapted[1])
-        kind, name = ("tool", tool[1]) if tool else (kind, adapted[1])
+    elif adapted := adapter_call(name):
+        tool = _TOOL.fullmatch(adapted)
+        kind, name = ("tool", tool[1]) if tool else (kind, adapted)
     span = Span(entry.written_unix_ms, entry.written_unix_ms, tone)
-    return Step(entry, name, kind, note, span, _is_internal(entry))
-
-
-def _name_of(entry: JournalEntry) -> str:
-    if entry.state in _SIGNALS and not is_discarded(entry):
-        return entry.signal
-    name = entry.key.removesuffix(f" ({note_of(entry)})")
-    is_hashed = is_discarded(entry) or entry.hint.split(";")[2:4] == ["step", "0"]
-    return _ARGUMENTS_HASH.sub("", name) if is_hashed else name
-
-
-def _is_internal(entry: JournalEntry) -> bool:
-    if entry.state in _SIGNALS and not is_discarded(entry):  # a wait shows the one that it took
-        return entry.state is JournalState.SIGNAL_TAKEN or entry.signal.startswith("$")
-    is_note = note_of(entry) not in ("", *_NOTES) or is_aside(entry)
-    return is_note or bool(_BOOKKEEPING.fullmatch(entry.key))
+    return Step(entry, name, kind, note, span, is_internal(entry))
 
 
 def _join_approvals(steps: Iterable[Step]) -> None:

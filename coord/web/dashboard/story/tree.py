@@ -8,11 +8,12 @@ from typing import Final, NamedTuple
 
 from coord.client import NotFoundError, RunPage, Workflow, WorkflowEvent
 from coord.client.history.costs import ModelCall
+from coord.client.runs.entries import note_of
 from coord.web.dashboard import timeline
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
 from coord.web.dashboard.story.records import TaskRecord, read_entries, read_task
-from coord.web.dashboard.story.steps import Step, note_of, steps_of
+from coord.web.dashboard.story.steps import Step, steps_of
 from coord.web.dashboard.timeline import Span
 from coord.web.dashboard.visit import Visit
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from coord.client import Client, NotFoundError
 from coord.client.history.window import read_turn
+from coord.client.runs.entries import note_of
 from coord.web.dashboard.recorded import if_recorded
 from coord.web.dashboard.story.records import TaskRecord, charges_of, from_history, read_task
-from coord.web.dashboard.story.steps import note_of
 
 
 def restarts_of(task: TaskRecord) -> list[int]:

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
+from coord.client.diagnosis.failures import Failure
+from coord.client.diagnosis.runs import id_of
 from coord.client.history.costs import CostReport, price_text
 from coord.web.dashboard import formats
 from coord.web.dashboard.story import spending
@@ -53,11 +55,12 @@ class Story:
     cost_note: str
 
 
-async def task_story(visit: Visit, task: TaskRecord) -> Story:
-    """Return the story of a task and its descendants."""
+async def task_story(visit: Visit, task: TaskRecord, failure: Failure | None = None) -> Story:
+    """Return the story of a task and its descendants. The cause of a `failure` is selected."""
     after = visit.number("after", 0, high=2**31) or 0
     root = await TreeReader(visit, unfolded=bool(visit.text("internal"))).of_task(task, after)
-    return await _story(visit, root, after, partial(visit.url, "task", id=task.id, turn=task.turn))
+    page = partial(visit.url, "task", id=task.id, turn=task.turn)
+    return await _story(visit, root, after, page, failure)
 
 
 async def workflow_story(visit: Visit, run_id: str) -> Story:
@@ -66,11 +69,13 @@ async def workflow_story(visit: Visit, run_id: str) -> Story:
     return await _story(visit, root, 0, partial(visit.url, "workflow", id=run_id, tab="steps"))
 
 
-async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str]) -> Story:
+async def _story(
+    visit: Visit, root: Branch, after: int, page: Callable[..., str], failure: Failure | None = None
+) -> Story:
     unfolded, runs = bool(visit.text("internal")), root.walk()
     url = partial(page, after=after or None, internal=1 if unfolded else None)
     report, cost, cost_note = await spending.add_calls(visit.client, root)
-    chosen = await _choose(visit, root)
+    chosen = await _choose(visit, root, failure)
     rows = [*_Layout(visit, url, chosen, unfolded, report).rows(root, 0)]
     if cost and not rows[0].cost and report is None:  # a workflow's page has no other total
         rows[0] = rows[0]._replace(cost=cost)
@@ -96,11 +101,14 @@ async def _story(visit: Visit, root: Branch, after: int, page: Callable[..., str
     )
 
 
-async def _choose(visit: Visit, root: Branch) -> Chosen | None:
-    """Read the step that the query names, or else the latest model call."""
+async def _choose(visit: Visit, root: Branch, failure: Failure | None) -> Chosen | None:
+    """Read the step that the query names, or else the failure's, or else the latest model call."""
     steps = [(one.task, step) for one in root.walk() if one.task for step in one.steps]
     if number := visit.number("step", 0, high=2**31):
         named = visit.text("run") or root.id, number
+        steps = [(task, step) for task, step in steps if (task.id, step.entry.number) == named]
+    elif failure and (entry := failure.outcome or failure.call):
+        named = id_of(failure.origin), entry.number
         steps = [(task, step) for task, step in steps if (task.id, step.entry.number) == named]
     else:
         steps = [(task, step) for task, step in steps if step.kind == "model"]

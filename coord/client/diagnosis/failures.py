@@ -1,0 +1,231 @@
+"""The call that failed first in a run, and the action that recovers the run."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from coord.client.diagnosis.calls import failed_call, failed_children, fatal_outcome
+from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run, run_json
+from coord.client.journal_types import JournalEntry, RunChange
+from coord.client.runs.entries import call_name
+from coord.client.transport.errors import (
+    CoordError,
+    FailedPreconditionError,
+    InvalidArgumentError,
+    NotFoundError,
+)
+from coord.client.types import Task, TaskState
+from coord.client.workflow_types import NodeState, Workflow, WorkflowState
+
+if TYPE_CHECKING:
+    from coord.client.client import Client
+
+MAX_DEPTH: Final = 16
+"""How many generations a diagnosis follows, both down and up."""
+
+_MAX_CANDIDATES: Final = 4  # children of one run that are looked up
+_MAX_ERROR_CHARS: Final = 400
+_DEEP_RETRIES_LEVEL: Final = 10  # below it, a retry cannot reach children or discard steps
+_TASK_ID: Final = re.compile(r"t\d+")
+_CALLED_WORKFLOW: Final = re.compile(r"(t\d+)-[0-9a-f]{32}")
+_NAMED: Final = re.compile(r"\b(task|workflow) (\S+) (?:is dead|is cancelled|did not complete)")
+_HANDLERS: Final = ("on_failure", "on_exit")
+
+
+class Failure(NamedTuple):
+    """`path` leads from a run to its descendant that failed first, and `top` is the outermost run
+    that has failed with it. `call` is the step or effect that raised the error, if any. `outcome`
+    is the recorded outcome that a plain retry would fail on again, and `rerun` previews the retry
+    that discards it. Retrying the runs in `retried`, usually only one, recovers `top`. There are
+    none if its workflow cannot be resumed."""
+
+    path: tuple[AnyRun, ...]
+    top: AnyRun
+    call: JournalEntry | None = None
+    outcome: JournalEntry | None = None
+    rerun: RunChange | None = None
+    retried: tuple[AnyRun, ...] = ()
+
+    @property
+    def origin(self) -> AnyRun:
+        """The run that failed first."""
+        return self.path[-1]
+
+    @property
+    def error(self) -> str:
+        """The first line of its error."""
+        origin = self.origin
+        error = origin.last_error if isinstance(origin, Task) else origin.error
+        return error.strip().partition("\n")[0][:_MAX_ERROR_CHARS]
+
+    @property
+    def place(self) -> str:
+        """Where it failed: "in fetch (entry 3)". Empty if the journal does not say."""
+        places = [("in", self.call), ("after the recorded outcome of", self.outcome)]
+        return ", ".join(
+            f"{how} {call_name(one)} (entry {one.number})" for how, one in places if one
+        )
+
+    @property
+    def summary(self) -> str:
+        """The origin, the place and the error in one line."""
+        what = f"{described(self.origin)} {self.place}".rstrip()
+        return f"{what}: {self.error}" if self.error else what
+
+    @property
+    def commands(self) -> list[str]:
+        """The commands that recover `top`, in order."""
+        commands = [_retry_command(one) for one in self.retried]
+        if self.outcome is not None:
+            commands[0] += f" --from {self.outcome.number}"
+        return commands
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the failure as it is shown to programs."""
+        return {
+            "path": [run_json(one) for one in self.path],
+            "error": self.error,
+            "failed_entry": self.call and self.call.number,
+            "retry_from_entry": self.outcome and self.outcome.number,
+            "commands": self.commands,
+        }
+
+
+def has_failed(run: AnyRun) -> bool:
+    """Return whether a run has ended without success, or waits for a decision about a dead task."""
+    if isinstance(run, Task):
+        return run.state in (TaskState.DEAD, TaskState.CANCELLED)
+    if run.finished:
+        return run.state is not WorkflowState.COMPLETED
+    return any(node.asks for node in run.nodes)
+
+
+async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
+    """Follow a run that `has_failed` to its first failure. This skips the runs that the caller may
+    not read, and makes a bounded number of requests."""
+    path, children = [run], await _failed_children(client, run)
+    while (child := next(filter(has_failed, children), None)) and len(path) < MAX_DEPTH:
+        path.append(child)
+        children = await _failed_children(client, child)
+    callers = await _failed_callers(client, run)
+    failure = Failure(tuple(path), (run, *callers)[-1])
+    retried = await _runs_to_retry(client, [*reversed(path), *callers])
+    origin, failure = failure.origin, failure._replace(retried=tuple(retried))
+    if isinstance(origin, Task) and origin.state is TaskState.DEAD and not children:
+        with suppress(NotFoundError):  # it was retried or purged meanwhile
+            return await _with_calls(client, failure, origin)
+    return failure
+
+
+async def _failed_children(client: Client, run: AnyRun) -> list[AnyRun]:
+    """Return the children whose failures have ended a run, the earliest first. They may have been
+    retried since."""
+    if isinstance(run, Workflow):
+        errors = [one.error for one in run.nodes if one.state is NodeState.FAILED]
+        if not run.finished:
+            errors = [one.reason for one in (await client.workflows.explain(id_of(run))).nodes]
+        elif run.state is not WorkflowState.FAILED:
+            return []
+        return await _own(client, run, _NAMED.findall("\n".join([run.error, *errors])))
+    if run.state is not TaskState.DEAD or not run.relatives.child_count:
+        return []
+    if named := await _own(client, run, _NAMED.findall(run.last_error)):
+        return named
+    ids = failed_children(await _journal(client, run))  # the handler has raised another error
+    kinds = ["task" if _TASK_ID.fullmatch(one) else "workflow" for one in ids]
+    return await _own(client, run, [*zip(kinds, ids, strict=True)])
+
+
+async def _own(client: Client, parent: AnyRun, named: Sequence[tuple[str, str]]) -> list[AnyRun]:
+    """Return the named runs that are children of `parent`. An error can quote any ID."""
+    found = []
+    for kind, run_id in [*dict.fromkeys(named)][:_MAX_CANDIDATES]:
+        with suppress(InvalidArgumentError):
+            child = await read_run(client, kind, run_id)
+            if child is not None and _parent_of(child)[1] == id_of(parent):
+                found.append(child)
+    return sorted(found, key=_ended_ms)
+
+
+def _ended_ms(run: AnyRun) -> int:
+    return run.finished_unix_ms if isinstance(run, Task) else run.ended_unix_ms
+
+
+def _parent_of(run: AnyRun) -> tuple[str, str]:
+    """Return the kind and the ID of a run's parent. The ID is empty if it has none."""
+    if isinstance(run, Task):
+        if run.workflow_id:
+            return "workflow", "" if run.node in _HANDLERS else run.workflow_id
+        return "task", run.relatives.parent_task_id
+    if run.parent_id:
+        return "workflow", run.parent_id
+    return "task", called[1] if (called := _CALLED_WORKFLOW.fullmatch(run.workflow_id)) else ""
+
+
+async def _failed_callers(client: Client, run: AnyRun) -> list[AnyRun]:
+    """Return the ancestors of a run that have failed because of a child, the nearest first."""
+    found: list[AnyRun] = []
+    while len(found) < MAX_DEPTH and (named := _parent_of(run))[1]:
+        parent = await read_run(client, *named)
+        if parent is None or not has_failed(parent) or not await _failed_children(client, parent):
+            break
+        found.append(run := parent)
+    return found
+
+
+async def _journal(client: Client, task: Task) -> list[JournalEntry]:
+    try:
+        return await client.journal.read(task.task_id, omit_outcomes=True)
+    except CoordError as error:
+        if error.retryable:
+            raise
+        return []  # it was just purged, or the cluster is too old to have journals
+
+
+async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
+    entries = await _journal(client, task)
+    failure = failure._replace(call=await failed_call(client, task, entries))
+    outcome = await fatal_outcome(client, task, entries, failure.call)
+    if outcome is not None and len(failure.retried) == 1 and await _has_deep_retries(client):
+        with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
+            rerun = await client.tasks.preview_retry(task.task_id, outcome.number)
+            return failure._replace(outcome=outcome, rerun=rerun, retried=(task,))
+    return failure
+
+
+async def _runs_to_retry(client: Client, upward: Sequence[AnyRun]) -> list[AnyRun]:
+    """Return which of a failed run and its ancestors must be retried, the innermost first."""
+    top = upward[-1]
+    if is_node(top):  # its workflow has continued without it
+        return []
+    if isinstance(top, Workflow) and top.finished:
+        why = await client.workflows.explain(top.workflow_id)
+        if "Resume it with" not in why.summary:
+            return []
+    below = [one for one in upward[:-1] if not is_node(one)]
+    if below and await _has_deep_retries(client):
+        # A retry does not undo the decision to cancel a child.
+        below = [one for one in below if str(one.state) == "cancelled"]
+    return [*below, top]
+
+
+def is_node(run: AnyRun) -> bool:
+    """Return whether a run is a task that only its workflow can retry."""
+    return isinstance(run, Task) and bool(run.workflow_id) and run.node not in _HANDLERS
+
+
+def _retry_command(run: AnyRun) -> str:
+    if isinstance(run, Task):
+        return f"coord task retry {run.task_id}"
+    return f"coord workflow redrive {shlex.quote(run.workflow_id)}"
+
+
+async def _has_deep_retries(client: Client) -> bool:
+    try:
+        return (await client.cluster.level()).level >= _DEEP_RETRIES_LEVEL
+    except CoordError:  # the caller may not read the cluster's settings
+        return True

@@ -1,0 +1,59 @@
+"""The links of an explain chain, and their buttons."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from coord.client import Task
+from coord.client.diagnosis.failures import is_node
+
+
+class Input(NamedTuple):
+    """A field in the dialog of a remedy: the arguments of the macro `field`."""
+
+    name: str
+    label: str
+    value: object = ""
+    type: str = "text"
+    hint: str = ""
+    required: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """A button. It runs `action` with `fields` and `inputs`, or it opens `href`."""
+
+    label: str
+    action: str = ""
+    fields: Mapping[str, object] = field(default_factory=dict)
+    inputs: Sequence[Input] = ()
+    confirm: str = ""
+    href: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """One thing in a chain. It waits for the next one, unless it is a `root`. The last link is
+    always a root. `command` is a remedy that only a terminal can apply."""
+
+    subject: str
+    text: str
+    href: str = ""
+    remedies: Sequence[Remedy] = ()
+    command: str = ""
+    tone: str = "wait"
+    root: bool = False
+
+
+def retry_remedy(task: Task) -> Remedy:
+    """Return the button that runs a task again. A node's task is retried through its workflow."""
+    if is_node(task):
+        return Remedy("Retry node", "workflow/retry", {"id": task.workflow_id, "node": task.node})
+    return Remedy("Retry", "task/retry", {"id": task.task_id})
+
+
+def sentence(text: str) -> str:
+    """Return a clause of the cluster as a sentence."""
+    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
