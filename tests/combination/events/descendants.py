@@ -13,7 +13,7 @@ class RetryParent(Event):
         name: "no parent waits for the task"
         for name, origin in ORIGINS.items()
         if not issubclass(origin, Child)
-    }
+    } | {"debounce": "it does not apply to a called child"}
     dead: tuple[str, ...] = ()
 
     async def strike(self):

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter
+from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, days, gather
 from coord.client import BulkAction, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
+from coord.node.rpc.server import Driver
+from coord.testing import crash_everywhere
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 
@@ -256,6 +259,44 @@ async def test_a_filter_that_matches_only_children_retries_them(cluster):
     assert (plan.count, plan.excluded) == (4, {})
 
 
+async def test_a_worker_needs_no_right_to_manage_the_workflow_that_it_resumes():
+    calls.clear()
+    down.add("a")
+    async with checked_cluster(roles=["worker", "submitter"]) as cluster:
+        cluster.work(agent)
+        run = await failed(cluster, await in_a_thread.submit())
+        down.clear()
+        await cluster.client.tasks.retry(run.task_id)
+        assert await run.result(timeout_ms=days(1)) == "a"
+
+
+async def test_a_run_that_died_at_level_9_recovers_once_the_level_is_raised(monkeypatch):
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
+    calls.clear()
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        runs = await outage(cluster, 1)
+        await cluster.client.tasks.retry(runs[0].task_id)
+        await failed(cluster, runs[0])
+        assert repeated() == {}
+        await cluster.client.cluster.raise_level(10)
+        await cluster.client.tasks.retry(runs[0].task_id)
+        await check_recovered(cluster, runs)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+async def test_a_retry_survives_a_crash_anywhere():
+    async def test(cluster):
+        calls.clear()
+        cluster.work(agent)
+        (run,) = await outage(cluster, 1)
+        await cluster.client.tasks.retry(run.task_id)
+        assert await run.result(timeout_ms=days(1)) == "fallback/0"
+
+    assert await crash_everywhere(test) > 10
+
+
 @task
 async def research(ctx: Context, run: int, width: int) -> int:
     prompts = [f"{'down' if one % 4 else 'up'}/{run}.{one}" for one in range(width)]
@@ -264,9 +305,9 @@ async def research(ctx: Context, run: int, width: int) -> int:
 
 @pytest.mark.parametrize(
     ("count", "width"),
-    [pytest.param(8, 8, marks=pytest.mark.slow), pytest.param(1_000, 20, marks=pytest.mark.long)],
+    [pytest.param(4, 4, marks=pytest.mark.slow), pytest.param(1_000, 20, marks=pytest.mark.long)],
 )
-async def test_one_command_recovers_many_runs_although_workers_crash(count, width):
+async def test_one_command_recovers_many_runs_despite_crashes_and_a_failover(count, width):
     calls.clear()
     down.clear()
     down.add("down")
@@ -278,6 +319,7 @@ async def test_one_command_recovers_many_runs_although_workers_crash(count, widt
         down.clear()
         await Shell(cluster.client.endpoints).run("coord task bulk retry --all --yes")
         workers.kill()
+        await cluster.lose_leader()
         ended = await cluster.client.tasks.wait(runs, timeout_ms=days(1))
     assert {one.state for one in ended} == {TaskState.COMPLETED}
     assert all(prompt.startswith("down") for prompt in repeated())

@@ -83,7 +83,11 @@ class StepRetry:
             why = f"entry {number} precedes the checkpoint from which its handler would resume"
             raise _refusal(task_id, "checkpoint", f"{why}. Choose a later step, or start a new run")
         note = json.dumps(rewinding.note_for(entry, entries))
-        return change_in(task_id, task.mod_revision, note, entries)
+        change = change_in(task_id, task.mod_revision, note, entries)
+        if rewinding.splits_graph(change.discards):
+            why = f"its graph has saved its own state after entry {number}"
+            raise _refusal(task_id, "checkpoint", f"{why}. Choose the step begin_graph instead")
+        return change
 
     async def apply(self, task_id: str, start: int | RunChange) -> TaskState:
         """Discard and retry, and then retry the callers that have failed."""

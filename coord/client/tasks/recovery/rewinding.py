@@ -99,6 +99,17 @@ def is_before_checkpoint(entry: JournalEntry, checkpoint: bytes) -> bool:
     return bool(checkpoint) and (call is None or call.checkpoint != f"{zlib.crc32(checkpoint):x}")
 
 
+def splits_graph(discards: Sequence[JournalEntry]) -> bool:
+    """Return whether a finished turn of a LangGraph run is discarded without the run's beginning.
+    The graph's own checkpoints would then be ahead of the journal."""
+    for entry in discards:
+        if entry.key.startswith("begin_graph:"):
+            return False
+        if entry.key.startswith("langgraph/") and not entry.hint:
+            return True
+    return False
+
+
 def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, Any]:
     """Return the note for a retry from a step. Later steps and decisions are dropped, and so are
     the steps inside it. Actions are passed, which includes a step that has read its idempotency

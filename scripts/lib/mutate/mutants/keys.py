@@ -90,8 +90,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "redrive-takes-tasks-that-died-later",
         "coord/core/tasks/queues/chores.py",
-        "if tables.tasks[serial].mod_revision <= rest.died_by and may_revive(ctx, tables, serial):",
-        "if may_revive(ctx, tables, serial):",
+        "if died > rest.died_by or is_left_to_caller(",
+        "if is_left_to_caller(",
         "tests/unit/core/test_chores.py",
     ),
     mutant(
