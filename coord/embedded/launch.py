@@ -47,6 +47,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
                 ConnectionError, FileNotFoundError, BlockingIOError, TimeoutError
             ):
                 node = _dial(directory, link, preloaded)
+                link.settimeout(max(deadline_s - time.monotonic(), _RETRY_S))
                 answer = _read_line(link)
             if answer == READY:
                 link.settimeout(None)
@@ -89,7 +90,7 @@ def _spawn(directory: Directory, node: NodeProcess | None, lock: int, listener: 
             node = node or NodeProcess(log.fileno())
         except OSError as error:
             raise directory.error(f"cannot run {sys.executable!r}: {error.strerror}") from None
-        node.assign(directory.path, lock, listener, log.fileno())
+        node.assign(directory.path, lock, listener, log.fileno(), _START_TIMEOUT_S)
     return node.process
 
 

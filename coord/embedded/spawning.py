@@ -41,10 +41,14 @@ class NodeProcess:
                 start_new_session=True,  # out of reach of Ctrl-C and of a closing terminal
             )
 
-    def assign(self, directory: Path, lock: int, listener: int, log: int) -> None:
-        """Pass a store's open files to the process. If it has exited, they are simply closed."""
-        with self._socket, contextlib.suppress(ConnectionError):
+    def assign(self, directory: Path, lock: int, listener: int, log: int, timeout_s: float) -> None:
+        """Pass a store's open files to the process, and block until it has them, has exited, or
+        the timeout has expired. The caller must keep them open that long, because macOS discards
+        a Unix socket that only an unread message refers to."""
+        with self._socket, contextlib.suppress(ConnectionError, TimeoutError):
+            self._socket.settimeout(timeout_s)
             socket.send_fds(self._socket, [os.fsencode(directory)], [lock, listener, log])
+            self._socket.recv(1)  # the process shuts the connection down
 
     def discard(self) -> None:
         self._socket.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 import time
@@ -45,6 +46,8 @@ def main() -> None:
             path, (lock, listener, log), _, _ = socket.recv_fds(parent, _MAX_PATH_BYTES, 3)
         except (TimeoutError, ValueError):  # the parent did not need a node after all
             return
+        with contextlib.suppress(OSError):  # the parent may have exited
+            parent.shutdown(socket.SHUT_WR)  # the parent can now close its copies
     os.dup2(log, 1)
     os.dup2(log, 2)
     os.close(log)

@@ -130,6 +130,38 @@ def test_a_node_that_cannot_start_is_reported(site: Site) -> None:
         pass
 
 
+# Runs in a node just before it receives the store's files, which are then in flight.
+BEFORE_RECEIVING = """
+import os, select, socket, time
+receive = socket.recv_fds
+def recv_fds(parent, *arguments):
+    select.select([parent], [], [])
+    {}
+    return receive(parent, *arguments)
+socket.recv_fds = recv_fds
+"""
+REPORT_PARENT = """import psutil
+    time.sleep(0.2)  # time for the parent to close its copy, if it does not wait
+    held = psutil.Process(os.getppid()).net_connections("unix")
+    print("held:", any(one.laddr.endswith("control.sock") for one in held), flush=True)"""
+
+
+@pytest.mark.slow
+def test_the_listening_socket_stays_open_until_the_node_has_it(site: Site) -> None:
+    site.patch_nodes(BEFORE_RECEIVING.format(REPORT_PARENT))
+    with use_store():
+        assert "held: True" in (site.path / "node.log").read_text()
+        held = psutil.Process().net_connections("unix")
+        assert not any(one.laddr.endswith("control.sock") for one in held)
+
+
+@pytest.mark.slow
+def test_a_node_that_dies_with_the_files_in_flight_is_reported(site: Site) -> None:
+    site.patch_nodes(BEFORE_RECEIVING.format("os._exit(4)"))
+    with pytest.raises(StoreError, match="exited with code 4"), use_store():
+        pass
+
+
 SCRIPT = """
 from agentnode import Agent
 app = Agent()
