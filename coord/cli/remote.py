@@ -14,6 +14,7 @@ from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goe
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError
 from coord.cli.output import Format, Output, note
 from coord.cli.task_ids import with_task_ids
+from coord.cli.unreachable import no_node_text
 from coord.cli.values import is_endpoint, text_argument
 from coord.client import Client
 from coord.client.embedded_store import store_for_command
@@ -167,14 +168,7 @@ async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any
         votes = "" if "being restored" in error.message else await _votes_there(cli)
         raise CommandError(f"{votes or error} (NO_LEADER)", UNREACHABLE) from error
     except UnavailableError as error:
-        raise CommandError(no_node_text(cli, error), UNREACHABLE) from error
-
-
-def no_node_text(cli: Remote, error: UnavailableError) -> str:
-    """Return the error message for endpoints at which no node is available."""
-    if error.reason == "DEADLINE":
-        return f"the cluster at {cli.endpoints} did not respond in time: {error}"
-    return f"no node is available at {cli.endpoints}: {error}"
+        raise CommandError(no_node_text(cli.endpoints, error), UNREACHABLE) from error
 
 
 async def _votes_there(cli: Remote) -> str:

@@ -15,7 +15,8 @@ from coord.cli.cluster.doctor_checks import Evidence, Finding, Missing, Status, 
 from coord.cli.cluster.status import with_true_versions
 from coord.cli.exits import REFUSED, UNREACHABLE, CommandError
 from coord.cli.output import Output
-from coord.cli.remote import Remote, no_node_text, remote
+from coord.cli.remote import Remote, remote
+from coord.cli.unreachable import no_node_text
 from coord.client import Client
 from coord.client.owned.unowned import unowned_data
 from coord.client.transport.errors import (
@@ -50,10 +51,8 @@ async def doctor(
         async with cli.client() as client:
             evidence = await _collect(client, cli)
     except UnavailableError as error:
-        raise CommandError(
-            f"{no_node_text(cli, error)}; check --endpoints, and that the nodes are running",
-            UNREACHABLE,
-        ) from error
+        advice = "check --endpoints, and that the nodes are running"
+        raise CommandError(no_node_text(cli.endpoints, error, advice), UNREACHABLE) from error
     findings = examine(evidence)
     tolerated = {Status.OK} if strict else {Status.OK, Status.WARNING, Status.SKIPPED}
     passed = all(one.status in tolerated for one in findings)

@@ -11,7 +11,8 @@ import typer
 from coord.cli.cluster.usage import alarm_lines, usage_json
 from coord.cli.exits import UNREACHABLE, CommandError
 from coord.cli.output import Column, byte_count, duration, utc_time
-from coord.cli.remote import LOOK_MS, Remote, no_node_text, remote
+from coord.cli.remote import LOOK_MS, Remote, remote
+from coord.cli.unreachable import no_node_text
 from coord.client import Client
 from coord.client.cluster_types import BackupStatus, ClusterStatus, MemberStatus
 from coord.client.transport.errors import CoordError, UnavailableError
@@ -43,11 +44,8 @@ async def show_status(cli: Remote) -> None:
     try:
         status = await _fetch_status(cli)
     except UnavailableError as error:
-        raise CommandError(
-            f"{no_node_text(cli, error)}; check --endpoints, "
-            "or start a development cluster with `coord dev`",
-            UNREACHABLE,
-        ) from error
+        advice = "check --endpoints, or start a local cluster with `coord local up`"
+        raise CommandError(no_node_text(cli.endpoints, error, advice), UNREACHABLE) from error
     if cli.out.is_json:
         cli.out.json(
             {

@@ -368,14 +368,14 @@ def test_an_election_is_not_told_as_a_lost_majority(cli: Cli) -> None:
     assert cli("task", "list").err == "error: no leader is known (NO_LEADER)\n"
 
 
-def test_status_suggests_coord_dev_when_no_node_answers(cli: Cli) -> None:
+def test_status_suggests_a_local_cluster_when_no_node_answers(cli: Cli) -> None:
     down = errors.UnavailableError("connection refused", "UNREACHABLE")
     cli.client.replies["cluster.status"] = down
     result = cli("status", "--endpoints", "h:1")
     assert (result.code, result.out) == (3, "")
     assert result.err == (
         "error: no node is available at h:1: connection refused; check --endpoints, "
-        "or start a development cluster with `coord dev`\n"
+        "or start a local cluster with `coord local up`\n"
     )
 
 
