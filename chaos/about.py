@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from importlib import metadata
 from pathlib import Path
 
-from chaos.histories.lateness import usable_cores
+from coord.common.machine import usable_cpus
 
 CPU_FILE = Path("/proc/cpuinfo")
 MEMORY_FILE = Path("/proc/meminfo")
@@ -46,7 +46,7 @@ def _version() -> str:
 
 
 def _machine() -> str:
-    cores = usable_cores()
+    cores = usable_cpus()
     parts = [f"{cores} {'core' if cores == 1 else 'cores'}"]
     if model := _value_in(CPU_FILE, "model name"):
         parts.append(model)

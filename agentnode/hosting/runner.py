@@ -1,7 +1,7 @@
 """The runner of a worker inside an application.
 
 It never isolates a task after lost leases: a handler may depend on what the application has set up
-in this process. Only handlers with `process=True` run elsewhere, one for each CPU."""
+in this process. Only handlers with `process=True` run elsewhere, one for each usable CPU."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from agentnode.handler.registry import Registry
 from agentnode.hosting.leaving import EffectTracker
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.runners.process_pool import IsolatingRunner
+from coord.common.machine import usable_cpus
 
 _BUSY: Final = Unhandled("all of the worker's handler processes are busy", delay_ms=1_000)
 _NOT_IMPORTABLE: Final = Failed(
@@ -34,7 +35,7 @@ class HostedRunner(IsolatingRunner):
 
     def __init__(self, registry: Registry) -> None:
         super().__init__(registry, _reference_to(registry), os.getcwd())
-        self._max_computing = max(2, os.cpu_count() or 1)
+        self._max_computing = max(2, usable_cpus())
         self._computing: set[HeldTask] = set()
         self._changed = asyncio.Event()
         self.attempts: dict[HeldTask, EffectTracker] = {}

@@ -10,6 +10,8 @@ from typing import Any
 
 import psutil
 
+from coord.common.machine import usable_cpus
+
 SYNCS = 100
 BLOCK_BYTES = 4096
 
@@ -18,7 +20,7 @@ def describe(directory: Path, filesystem: str) -> dict[str, Any]:
     """Return the properties, including the measured time of a sync, which limits every durable
     operation."""
     return {
-        "cores": os.cpu_count(),
+        "cores": usable_cpus(),
         "load": round(os.getloadavg()[0], 2),
         "memory_gib": round(psutil.virtual_memory().total / 2**30),
         "kernel": platform.release(),

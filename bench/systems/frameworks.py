@@ -15,6 +15,7 @@ from bench.harness.workspace import ROOT, Child, free_ports, listens
 from bench.systems.base import System, need_module
 from bench.systems.postgres import PostgresSystem
 from bench.systems.redis import RedisSystem
+from coord.common.machine import usable_cpus
 
 END_TO_END = frozenset({"end_to_end"})
 CHAIN = frozenset({"chain"})
@@ -85,7 +86,7 @@ class CelerySystem(_Framework[RedisSystem]):
 
 def _pool(slots: int) -> int:
     """Return the number of worker processes. More processes than cores would only add cost."""
-    return min(slots, max(os.cpu_count() or 1, WORKER_PROCESSES))
+    return min(slots, max(usable_cpus(), WORKER_PROCESSES))
 
 
 class DbosSystem(_Framework[PostgresSystem]):

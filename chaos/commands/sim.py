@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 from typing import Annotated
 
@@ -14,6 +13,7 @@ from chaos.sim.plan import ENGINES, HARDENED, MAX_LEVEL, PROFILES, SimPlan, make
 from chaos.sim.runner import SeedReport, account, run_many, run_one, silent_nodes
 from chaos.sim.shrink import shrink
 from chaos.sim.world import simulate
+from coord.common.machine import usable_cpus
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import whole
 
@@ -93,7 +93,7 @@ def simulate_seeds(
         if len(plans) != 1:
             fail("--history requires a single seed")
         _write_history(plans[0], history)
-    _run(plans, jobs or os.cpu_count() or 1, json_file, shorten=shorten)
+    _run(plans, jobs or usable_cpus(), json_file, shorten=shorten)
 
 
 def _run(plans: list[SimPlan], jobs: int, json_file: Path | None, *, shorten: bool) -> None:

@@ -20,6 +20,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from coord.common.machine import schedulable_cpus
+
 EVERY_S = 0.05
 TOO_LATE_MS = 1_000  # for a single waking; elections take as long
 TOO_LATE_SHARE = 0.25  # of the whole time
@@ -53,19 +55,15 @@ class Lateness:
         )
 
 
-def usable_cores() -> int:
-    """Return the number of cores on which this process may run."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-
-
 def who_wants_a_core() -> float:
     """Return the number of threads that want a core, for each core, without the caller. Without
-    /proc, the load average stands in for it."""
+    /proc, the load average stands in for it. Both cover the whole machine, so a container's CPU
+    quota does not apply to them."""
     try:
         running, _, _ = LOAD.read_text(encoding="ascii").split()[3].partition("/")
     except FileNotFoundError:
-        return os.getloadavg()[0] / usable_cores()
-    return (int(running) - 1) / usable_cores()
+        return os.getloadavg()[0] / schedulable_cpus()
+    return (int(running) - 1) / schedulable_cpus()
 
 
 class Sleeper:

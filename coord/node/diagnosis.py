@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Final
 
-from coord.node.runtime.machine_memory import usable_memory_bytes
+from coord.common.machine import usable_memory_bytes
 from coord.pb import cluster_pb2 as pb
 from coord.storage.wal.filesystem import FileSystem
 

@@ -40,7 +40,7 @@ EXEMPT = {
     "coord.localcluster": "its own state, logs and /proc",
     "coord.node.wiping": "its own marker",
     "coord.localcluster.dev": "its own layout",
-    "coord.node.runtime.machine_memory": "/proc and /sys",
+    "coord.common.machine": "/proc and /sys",
     "coord.security.credentials": "checks the mode of the open file, then passes it to the reader",
     "coord.security.key_pairs": "OpenSSL accepts only paths",
     "coord.common.textfiles": "the reader",

@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterator
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final, NamedTuple
+
+from coord.common.machine import control_groups, cpu_quota
 
 _MEMORY_RESERVE: Final = 0.1  # of each limit; all workers under it see the same free memory
 _MEMORY_FILES: Final = (  # of cgroup versions 2 and 1: limit, use, and the prefix in memory.stat
@@ -39,8 +41,8 @@ class Meter:
         self._totals_s: dict[object, float] = {}
         self._measured_s = now_s
         self._elapsed_s = 0.0
-        self._memory_groups = list(self._groups("memory"))
-        self._cpu_groups = list(self._groups("cpu"))
+        self._memory_groups = list(control_groups("memory", root))
+        self._cpu_groups = list(control_groups("cpu", root))
         self.measure(now_s)
 
     def measure(self, now_s: float) -> Usage:
@@ -90,12 +92,12 @@ class Meter:
             yield self._rate("idle", idle * self._tick_s)
         for top, group in self._cpu_groups:
             folder = top / group
-            if quota := _number(words := _read(folder / "cpu.max").split()):
-                used_s = _field(_read(folder / "cpu.stat"), "usage_usec") / 1e6
-                yield quota / _number(words, 1) - self._rate(folder, used_s)
-            elif quota := _value(folder / "cpu.cfs_quota_us"):
-                used_s = _value(top.with_name("cpuacct") / group / "cpuacct.usage") / 1e9
-                yield quota / _value(folder / "cpu.cfs_period_us") - self._rate(folder, used_s)
+            if quota := cpu_quota(folder):
+                used_s = (
+                    _field(_read(folder / "cpu.stat"), "usage_usec") / 1e6  # version 2
+                    or _value(top.with_name("cpuacct") / group / "cpuacct.usage") / 1e9
+                )
+                yield quota - self._rate(folder, used_s)
 
     def _free_bytes(self) -> Iterator[int]:
         machine = _read(self._root / "proc/meminfo")
@@ -109,15 +111,6 @@ class Meter:
                     cache = sum(_field(stat, prefix + name) for name in _PAGE_CACHE)
                     used = _value(folder / use_file) - cache
                     yield round(limit * (1 - _MEMORY_RESERVE)) - used
-
-    def _groups(self, controller: str) -> Iterator[tuple[Path, PurePosixPath]]:
-        """Yield the mount point and path of each control group that contains this process."""
-        for line in _read(self._root / "proc/self/cgroup").splitlines():
-            _, names, path = line.split(":", 2)
-            if not names or controller in names.split(","):
-                top = self._root / "sys/fs/cgroup" / (controller if names else "")
-                own = PurePosixPath(path.lstrip("/"))
-                yield from ((top, group) for group in (own, *own.parents))
 
 
 def _read(path: Path) -> str:

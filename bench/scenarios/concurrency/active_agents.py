@@ -3,7 +3,6 @@ system keeps up. The figure is the delay that the system adds to a run."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from statistics import mean
@@ -16,6 +15,7 @@ from bench.harness.workspace import cpu_seconds, need_disk, need_memory
 from bench.scenarios.agent_run import agent_job
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
+from coord.common.machine import usable_cpus
 
 NAME = "active-agents"
 MOST = "most with p99 under 1 s"
@@ -154,7 +154,7 @@ def _trial(bench: Bench, system: System, agents: int, workers: int) -> Metrics:
 
 def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
     def trial(agents: int) -> Metrics:
-        counts = system.agent_worker_counts(_slots(agents), os.cpu_count() or 1)
+        counts = system.agent_worker_counts(_slots(agents), usable_cpus())
         return with_best_workers(lambda count: _trial(bench, system, agents, count), counts)
 
     if bench.timing.active_agents:

@@ -19,6 +19,7 @@ import grpc
 import grpc.aio
 from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
+from coord.common.machine import usable_memory_bytes
 from coord.common.records import dataclass
 from coord.core.batch import Reply
 from coord.core.state import State
@@ -83,7 +84,6 @@ from coord.node.runtime.errors import shutting_down
 from coord.node.runtime.evictor import Evictor
 from coord.node.runtime.key_watches.hub import WatchHub
 from coord.node.runtime.leader_view import LeaderView
-from coord.node.runtime.machine_memory import usable_memory_bytes
 from coord.node.runtime.output.task_output import TaskOutput
 from coord.node.runtime.parts import Part
 from coord.node.runtime.proposer import ProposerLimits

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import os
 import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from coord.common.machine import usable_cpus
 from coord.common.terminal.interrupts import take_interrupts
 from scripts.lib.mutate.mutant import Mutant, MutantError
 from scripts.lib.mutate.mutants import MUTANTS
@@ -44,7 +44,7 @@ def _parser() -> argparse.ArgumentParser:
         "must catch it. Exit 0 only if every bug was caught, 1 if one was not, 2 if a mutant does "
         "not match the source or its tests fail without it.",
     )
-    cores = len(os.sched_getaffinity(0))
+    cores = usable_cpus()
     parser.add_argument("--jobs", type=_positive, default=cores, help="mutants at a time")
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument(

@@ -25,7 +25,6 @@ from coord.core.tasks.spec import TaskSpec
 from coord.node.codec.kinds import CommandKind
 from coord.node.rpc.status import etcd_refusal
 from coord.node.runtime import state_quota
-from coord.node.runtime.machine_memory import usable_memory_bytes
 from coord.node.runtime.state_quota import MIN_RESERVE_BYTES, DiskSpace, StateQuota
 from coord.replication.port import Member
 from tests.support.codec_samples import SAMPLES
@@ -173,46 +172,3 @@ def test_a_disk_quota_that_was_set_holds_as_far_as_the_disk_has_room() -> None:
 def test_the_free_space_of_a_directory_is_measured(tmp_path: Path) -> None:
     assert 0 < DiskSpace(tmp_path).free_bytes() <= shutil.disk_usage(tmp_path).total
     assert DiskSpace(tmp_path / "gone").free_bytes() > shutil.disk_usage(tmp_path).total
-
-
-# ---- the memory of a machine
-
-
-def machine_with(root: Path, files: dict[str, str]) -> int:
-    for name, text in {"proc/meminfo": "MemTotal:       16777216 kB\n", **files}.items():
-        path = root / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text)
-    return usable_memory_bytes(root)
-
-
-def test_without_control_groups_it_is_what_the_machine_has(tmp_path: Path) -> None:
-    assert machine_with(tmp_path, {}) == 16 * GIB
-
-
-def test_version_2_of_control_groups_the_strictest_of_all_above(tmp_path: Path) -> None:
-    files = {
-        "proc/self/cgroup": "0::/a/b\n",
-        "sys/fs/cgroup/a/b/memory.max": "max\n",
-        "sys/fs/cgroup/a/memory.max": str(2 * GIB),
-    }
-    assert machine_with(tmp_path, files) == 2 * GIB
-
-
-def test_in_a_container_the_limit_is_that_of_the_top(tmp_path: Path) -> None:
-    files = {"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": str(GIB)}
-    assert machine_with(tmp_path, files) == GIB
-
-
-def test_version_1_of_control_groups(tmp_path: Path) -> None:
-    files = {
-        "proc/self/cgroup": "4:cpu:/x\n9:memory:/docker/1\n",
-        "sys/fs/cgroup/memory/docker/1/memory.limit_in_bytes": str(3 * GIB),
-        "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
-    }
-    assert machine_with(tmp_path, files) == 3 * GIB
-
-
-def test_nonsense_is_no_limit(tmp_path: Path) -> None:
-    files = {"proc/self/cgroup": "what\n0::/\n", "sys/fs/cgroup/memory.max": "lots"}
-    assert machine_with(tmp_path, files) == 16 * GIB
