@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import datetime as dt
 import json
 import os
 import re
 import shutil
-import ssl
-import subprocess
-import time
 import tomllib
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
-from http.client import HTTPSConnection
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -30,11 +25,12 @@ from coord.node.config import load_config
 from coord.security.authority import Authority
 from coord.security.credentials import load_credentials, save_credentials
 from scripts.lib import gen_chart_schema
+from tests.support.api_server import ApiServer, kube_apiserver, pem_of
 from tests.support.containers import ROOT, output_of, run_script, stop_all, tool
 from tests.support.doctor import findings_of, has
+from tests.support.etcd import etcd_server
 from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
 from tests.support.pages import Page, Shell
-from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 
 PAGE = Page("operations/kubernetes.md")
@@ -352,54 +348,10 @@ def issue(spec: Manifest, ca: Authority) -> dict[str, bytes]:
     }
 
 
-def pem_of(key: ec.EllipticCurvePrivateKey) -> bytes:
-    form = serialization.PrivateFormat.TraditionalOpenSSL
-    return key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
-
-
-class ApiServer:
-    """A client of the test's own kube-apiserver."""
-
-    def __init__(self, port: int, certificate: Path) -> None:
-        self._port, self._certificate = port, certificate
-
-    def call(self, path: str, body: Manifest | None = None) -> tuple[int, str]:
-        """Return the status, and the warnings and body of the response."""
-        context = ssl.create_default_context(cafile=self._certificate)
-        with contextlib.closing(HTTPSConnection("127.0.0.1", self._port, context=context)) as http:
-            headers = {"Authorization": "Bearer secret", "Content-Type": "application/json"}
-            http.request("POST" if body else "GET", path, body and json.dumps(body), headers)
-            reply = http.getresponse()
-            text = reply.read().decode()
-            return reply.status, reply.getheader("Warning") or (text if reply.status >= 300 else "")
-
-
 @pytest.fixture
 def api_server(tmp_path: Path) -> Iterator[ApiServer]:
-    client, peer, port = free_ports(3)
-    storage, peers = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
-    (tmp_path / "key").write_bytes(pem_of(ec.generate_private_key(ec.SECP256R1())))
-    (tmp_path / "tokens").write_text("secret,admin,1,system:masters\n")
-    commands = (
-        f"{tool('etcd')} --listen-client-urls {storage} --advertise-client-urls {storage} "
-        f"--listen-peer-urls {peers}",
-        f"{tool('kube-apiserver')} --etcd-servers {storage} --secure-port {port} --cert-dir . "
-        "--bind-address 127.0.0.1 --advertise-address 127.0.0.1 --endpoint-reconciler-type none "
-        "--token-auth-file tokens --service-account-issuer test --service-account-key-file key "
-        "--service-account-signing-key-file key --service-cluster-ip-range 10.0.0.0/24",
-    )
-    with contextlib.ExitStack() as stack:
-        for command in commands:
-            process = stack.enter_context(subprocess.Popen(command.split(), cwd=tmp_path))
-            stack.callback(process.kill)
-        server, deadline = ApiServer(port, tmp_path / "apiserver.crt"), time.monotonic() + 180
-        while True:
-            with contextlib.suppress(OSError):
-                if server.call("/api/v1/namespaces/default")[0] == 200:
-                    break
-            assert process.poll() is None, "kube-apiserver has exited"
-            assert time.monotonic() < deadline, "kube-apiserver did not start"
-            time.sleep(0.5)
+    tool("etcd")
+    with etcd_server(tmp_path) as storage, kube_apiserver(tmp_path, storage) as server:
         yield server
 
 

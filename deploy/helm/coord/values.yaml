@@ -30,6 +30,7 @@ tls:
 # Node settings, which override the chart's. See docs/reference/configuration.md.
 config: {}
 
+# To change these on a running cluster, see "Grow the disks" in the guide.
 storage:
   size: 20Gi
   # Defaults to the cluster's default class. Choose an SSD.
@@ -49,6 +50,9 @@ backup:
 
 # Keeps the pods and their volumes, but runs no nodes. For restores and recovery.
 maintenance: false
+# RollingUpdate: an upgrade restarts the nodes one at a time, and is refused if that would lose the quorum.
+# OnDelete: a node is updated only when you delete its pod. For upgrades that repair an unready pod.
+updateStrategy: RollingUpdate
 
 # The default state quota is a third of the memory limit.
 resources:

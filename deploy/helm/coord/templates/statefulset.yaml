@@ -1,8 +1,20 @@
-{{- $tls := ne .Values.tls.mode "none" }}
-{{- $prefix := ternary "tls" "node" (eq .Values.tls.mode "cert-manager") }}
 {{- /* Kubernetes would accept a longer name, but then fail to create the pods. */}}
 {{- if or (gt (len .Release.Name) 52) (contains "." .Release.Name) }}
 {{- fail "the release name must have at most 52 characters and no dots, because it names the pods" }}
+{{- end }}
+{{- $pod := include "coord.nodePod" . }}
+{{- $strategy := .Values.updateStrategy | default "RollingUpdate" }}
+{{- /* An upgrade that leaves this checksum unchanged starts no rolling update. */}}
+{{- $rollout := print $strategy $pod | sha256sum }}
+{{- if .Release.IsUpgrade }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- include "coord.checkStorage" (list . $live) }}
+{{- $isChanged := ne $rollout (dig "metadata" "annotations" "checksum/rollout" "" $live) }}
+{{- if eq $strategy "OnDelete" }}
+{{- include "coord.checkOnDelete" (list . $live) }}
+{{- else if and $isChanged (not .Values.maintenance) }}
+{{- include "coord.checkQuorum" (list . $live) }}
+{{- end }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -10,15 +22,35 @@ metadata:
   name: {{ .Release.Name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list . "node") | nindent 4 }}
+  annotations:
+    checksum/rollout: {{ quote $rollout }}
 spec:
   serviceName: {{ .Release.Name }}
   replicas: {{ .Values.replicas }}
   # No node is ready until there is a leader, so they must start together.
   podManagementPolicy: Parallel
   minReadySeconds: 5
+  updateStrategy:
+    type: {{ $strategy }}
+    {{- /* null removes the default that Kubernetes has stored, which OnDelete does not allow. */}}
+    rollingUpdate: {{ eq $strategy "OnDelete" | ternary "null" "{partition: 0}" }}
   selector:
     matchLabels: {{- include "coord.selector" (list . "node") | nindent 6 }}
-  template:
+  template: {{- $pod }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size | quote }}}
+
+{{- define "coord.nodePod" }}
+{{- $tls := ne .Values.tls.mode "none" }}
+{{- $prefix := ternary "tls" "node" (eq .Values.tls.mode "cert-manager") }}
     metadata:
       labels: {{- include "coord.selector" (list . "node") | nindent 8 }}
       annotations:
@@ -140,13 +172,4 @@ spec:
         - name: backups
           persistentVolumeClaim: {claimName: {{ . | quote }}}
         {{- end }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ .Values.storage.size | quote }}}
+{{- end }}
