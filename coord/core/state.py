@@ -86,6 +86,10 @@ class State:
         return self.ctx.revision
 
     @property
+    def key_revision(self) -> int:
+        return self.ctx.key_revision
+
+    @property
     def now_ms(self) -> int:
         """Cluster time as of the last batch."""
         return self.ctx.now_ms

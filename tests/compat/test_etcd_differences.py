@@ -14,7 +14,6 @@ import grpc.aio
 import pytest
 
 from coord.pb import etcd_rpc_pb2 as pb
-from coord.pb import task_pb2
 from tests.support.etcd import ETCD, Call, Draws, etcd_server
 from tests.support.rpc import local_node
 from tests.support.watches import RawWatch
@@ -65,10 +64,8 @@ def etcd(tmp_path: Path) -> Iterator[str]:
 
 @asynccontextmanager
 async def both(etcd: str) -> AsyncIterator[tuple[grpc.aio.Channel, grpc.aio.Channel]]:
-    """(etcd, this store), at the same revision: etcd's first one is 1."""
+    """(etcd, this store), both new."""
     async with grpc.aio.insecure_channel(etcd) as theirs, local_node() as node:
-        pause = task_pb2.PauseQueueRequest(queue="takes revision 1", paused=True)
-        await node.stubs.tasks.PauseQueue(pause)
         yield theirs, node.stubs.channel
 
 
@@ -224,6 +221,35 @@ async def test_requests_at_the_edges(etcd: str) -> None:
             await ask(channel, put())
         for name, call in SAME.items():
             assert await ask(ours, call) == await ask(theirs, call), name
+
+
+@needs_etcd
+async def test_a_store_that_was_never_written(etcd: str) -> None:
+    """Like kube-apiserver, this lists the keys and watches from the revision of that list."""
+
+    async def play(channel: grpc.aio.Channel) -> list[Any]:
+        listed, stream = await ask(channel, read(range_end=b"\0")), RawWatch(channel)
+        seen = [listed, await stream.create(key=b"a", start_revision=listed.header.revision + 1)]
+        seen.append(await stream.sync())
+        calls = (
+            read(revision=1),
+            read(revision=2),
+            txn(get(revision=1)),
+            ("DeleteRange", pb.DeleteRangeRequest(key=b"a").SerializeToString()),
+            ("LeaseGrant", pb.LeaseGrantRequest(TTL=60, ID=1).SerializeToString()),
+            ("LeaseLeases", b""),
+            ("Compact", pb.CompactionRequest(revision=1).SerializeToString()),
+            txn(get(), pb.RequestOp(request_put=pb.PutRequest(key=b"a")), get()),
+            read(revision=1),
+        )
+        seen += [await ask(channel, call) for call in calls]
+        seen.append(await stream.sync())
+        (event,) = stream.events[0]
+        stream.close()
+        return [*seen, event]
+
+    async with both(etcd) as (theirs, ours):
+        assert await play(ours) == await play(theirs)
 
 
 LARGE = "etcdserver: request is too large"

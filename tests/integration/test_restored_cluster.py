@@ -62,7 +62,7 @@ async def test_members_found_one_cluster_and_an_empty_node_learns_its_epoch(tmp_
         await nodes.serving("n3")
         found = await client.kv.get("k")
         assert found is not None
-        assert (found.value, found.mod_revision) == (b"kept", 1)
+        assert (found.value, found.mod_revision) == (b"kept", 2)
         assert await client.kv.put("new", "yes") > began_us
         with pytest.raises(CoordError, match="compacted"):
             await client.kv.range("k", revision=1)

@@ -13,6 +13,7 @@ from coord.core.base.timers import Timers
 from coord.core.base.values import VALUES_LEVEL, References
 
 _SCANNED_ENTRIES: Final = 1_000
+_EMPTY_REVISION_LEVEL: Final = 10
 
 
 class Caller(Protocol):
@@ -142,6 +143,17 @@ class Context:
     def next_revision(self) -> int:
         """Allocate the next revision. The caller must then make the change that it numbers."""
         self.revision += 1
+        return self.revision
+
+    @property
+    def key_revision(self) -> int:
+        """The revision that the key-value store reports. As in etcd, an empty store is at revision
+        1, because etcd's clients take 0 for a missing revision. No key changes at revision 1."""
+        return self.revision or int(self.level >= _EMPTY_REVISION_LEVEL)
+
+    def next_key_revision(self) -> int:
+        """Allocate the next revision for a change of keys."""
+        self.revision = self.key_revision + 1
         return self.revision
 
     @property

@@ -72,20 +72,20 @@ def _grant(ctx: Context, store: KvStore, command: GrantLease) -> Rejected | Leas
         return refuse(Reason.LEASE_EXISTS, ("lease", str(command.lease_id)))
     if len(leases) >= ctx.limits.max_leases and not ctx.has_reserve("leases"):
         return limit_exceeded("leases", ctx.limits.max_leases)
-    lease_id = command.lease_id or leases.new_id(ctx.revision)
+    lease_id = command.lease_id or leases.new_id(ctx.key_revision)
     ttl_s = max(command.ttl_s, MIN_TTL_S)
     leases.add(ctx, lease_id, ttl_s)
-    return LeaseGranted(lease_id, ttl_s, ctx.revision)
+    return LeaseGranted(lease_id, ttl_s, ctx.key_revision)
 
 
 def _renew(ctx: Context, store: KvStore, command: RenewLease) -> Rejected | LeaseRenewed:
     lease = store.leases.alive(command.lease_id, ctx.session_ms)
     if lease is None:
-        return LeaseRenewed(command.lease_id, 0, ctx.revision)
+        return LeaseRenewed(command.lease_id, 0, ctx.key_revision)
     if refused := store.leases.check_owner(ctx, command.lease_id):
         return refused
     store.leases.renew(ctx, command.lease_id)
-    return LeaseRenewed(command.lease_id, lease.ttl_s, ctx.revision)
+    return LeaseRenewed(command.lease_id, lease.ttl_s, ctx.key_revision)
 
 
 def _revoke(ctx: Context, store: KvStore, command: RevokeLease) -> Rejected | LeaseRevoked:
@@ -94,7 +94,7 @@ def _revoke(ctx: Context, store: KvStore, command: RevokeLease) -> Rejected | Le
     if refused := store.leases.check_owner(ctx, command.lease_id):
         return refused
     store.end_lease(ctx, command.lease_id)
-    return LeaseRevoked(ctx.revision)
+    return LeaseRevoked(ctx.key_revision)
 
 
 def expire_lease(ctx: Context, store: KvStore, lease_id: int) -> None:

@@ -98,13 +98,13 @@ class KvStore:
 
     def write(self, ctx: Context, key: bytes, kv: KeyValue | None) -> None:
         """Put one key at the next revision, or delete it if `kv` is None."""
-        self._change(ctx, key, kv, ctx.next_revision())
+        self._change(ctx, key, kv, ctx.next_key_revision())
         self._bound_history(ctx, 1)
 
     def commit(self, ctx: Context, draft: Draft) -> None:
         """Apply all changes of a draft at the next revision. An empty draft takes no revision."""
         if draft.changed:
-            revision = ctx.next_revision()
+            revision = ctx.next_key_revision()
             for key, kv in draft.changed.items():
                 self._change(ctx, key, kv, revision)
             self._bound_history(ctx, len(draft.changed))
@@ -113,7 +113,7 @@ class KvStore:
         """Remove a lease, and delete its keys in one revision. Return the number of keys."""
         keys = sorted(self.leases.table[lease_id].keys)
         if keys:
-            revision = ctx.next_revision()
+            revision = ctx.next_key_revision()
             for key in keys:
                 self._change(ctx, key, None, revision)
             self._bound_history(ctx, len(keys))

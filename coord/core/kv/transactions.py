@@ -390,7 +390,7 @@ def _transact(ctx: Context, store: KvStore, command: KvTxn) -> Rejected | KvTxnR
         refused = _check_steps(ctx, store, chosen)
         if refused is not None:
             return refused
-        reply = _run(draft, store, chosen, ctx.revision + 1, budget)
+        reply = _run(draft, store, chosen, ctx.key_revision + 1, budget)
     except OverBudgetError as error:
         return error.refusal
     refused = check_attached(store, draft)
@@ -440,7 +440,7 @@ def _check_read(ctx: Context, store: KvStore, revision: int) -> Rejected | None:
     revision is -1 until a compaction.)"""
     if ctx.level and revision < store.history.first:
         return revision_compacted(store.compacted)
-    return store.check_revision(revision, ctx.revision)
+    return store.check_revision(revision, ctx.key_revision)
 
 
 def _run(

@@ -117,8 +117,8 @@ def _put(ctx: Context, store: KvStore, command: KvPut) -> Rejected | KvPutReply:
         refused = _check_room(store, command.lease, 1)
         if refused is not None:
             return refused
-    store.write(ctx, command.key, _put_over(command, before, ctx.revision + 1))
-    return KvPutReply(before if command.prev_kv else None, ctx.revision)
+    store.write(ctx, command.key, _put_over(command, before, ctx.key_revision + 1))
+    return KvPutReply(before if command.prev_kv else None, ctx.key_revision)
 
 
 def lease_not_found(lease_id: int) -> Rejected:
@@ -222,12 +222,14 @@ def _delete(ctx: Context, store: KvStore, command: KvDelete) -> Rejected | KvDel
     if not command.range_end:
         before = store.live.get(command.key)
         if before is None:
-            return KvDeleteReply(0, (), ctx.revision)
+            return KvDeleteReply(0, (), ctx.key_revision)
         store.write(ctx, command.key, None)
-        return KvDeleteReply(1, (before,) if command.prev_kv else (), ctx.revision)
+        return KvDeleteReply(1, (before,) if command.prev_kv else (), ctx.key_revision)
     draft = Draft(store.live)
     try:
-        reply = delete_on(draft, command, ctx.revision + 1, write_budget(store.limits, ctx.level))
+        reply = delete_on(
+            draft, command, ctx.key_revision + 1, write_budget(store.limits, ctx.level)
+        )
     except OverBudgetError as error:
         return error.refusal
     store.commit(ctx, draft)
@@ -276,15 +278,15 @@ def _validate_compact(command: KvCompact, level: int) -> Rejected | None:
 
 def _compact(ctx: Context, store: KvStore, command: KvCompact) -> Rejected | Done:
     history = store.history
-    if command.revision > ctx.revision:
-        return revision_in_future(ctx.revision)
+    if command.revision > ctx.key_revision:
+        return revision_in_future(ctx.key_revision)
     # As in etcd, a compaction to revision 0 is valid if there was none before.
     if command.revision <= (history.first if ctx.level else history.compacted):
         return revision_compacted(history.compacted)
     history.compact(command.revision)
     if ctx.level < 1:  # it has no background work
         history.tidy(len(history))
-    return Done(ctx.revision)
+    return Done(ctx.key_revision)
 
 
 COMPACT: Final = CommandSpec(

@@ -51,5 +51,5 @@ class EtcdAuthService:
         await log_in(backend, call, login, SLIDING_NOTE)
         backend.encoder.at(backend.leadership.term, backend.state.revision)
         return pb.AuthenticateResponse(
-            header=backend.encoder.etcd_header(backend.state.revision), token=token.text
+            header=backend.encoder.etcd_header(backend.state.key_revision), token=token.text
         ).SerializeToString()

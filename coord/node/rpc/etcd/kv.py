@@ -111,7 +111,7 @@ class EtcdKvService:
             state = backend.read_stale(call)
         else:
             state = await backend.read(call, answer_bytes=size)
-        reply = state.kv.range(command, state.revision)
+        reply = state.kv.range(command, state.key_revision)
         if isinstance(reply, Rejected):
             raise etcd_refusal(reply)
         backend.encoder.at(backend.leadership.term, state.revision)

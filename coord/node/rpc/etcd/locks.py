@@ -219,7 +219,7 @@ def _predecessor(state: State, name: bytes, own: KeyValue) -> bytes | None:
 def _by_age(state: State, name: bytes, order: SortOrder, newest: int) -> tuple[KeyValue, ...]:
     read = KvRange(name + b"/", name + b"0", 1, 0, order, SortTarget.CREATE)
     read.max_create_revision = newest
-    found: tuple[KeyValue, ...] = _accepted(state.kv.range(read, state.revision)).kvs
+    found: tuple[KeyValue, ...] = _accepted(state.kv.range(read, state.key_revision)).kvs
     return found
 
 

@@ -23,7 +23,7 @@ _CUT_OFF_MS: Final = 5_000
 def header_of(backend: Backend, revision: int | None = None) -> pb.ResponseHeader:
     """Return the header of a response, by default with the applied revision."""
     backend.encoder.at(backend.leadership.term, backend.state.revision)
-    return backend.encoder.etcd_header(backend.state.revision if revision is None else revision)
+    return backend.encoder.etcd_header(backend.state.key_revision if revision is None else revision)
 
 
 class EtcdStream(Stream):

@@ -132,7 +132,7 @@ class WatchHub:
 
     def on_restored(self, state: State) -> None:
         """Continue with a state from a snapshot. Its history has the changes in between."""
-        published, self._state = self._state.revision, state
+        published, self._state = self._state.key_revision, state
         self._all_fall_behind(published + 1)
 
     def _publish(self, rows: list[KeyChange]) -> None:
@@ -241,10 +241,10 @@ def catch_up(watcher: Watcher, state: State, last: int) -> Batch | None:
     """Advance a watcher that is behind by one page of the history, at most to the revision `last`.
     Return the events of the page, if it has any."""
     interest = watcher.interest
-    last = min(last, state.revision)
+    last = min(last, state.key_revision)
     page = read_changes(state.kv, interest.low, interest.high, watcher.next_revision, last)
     watcher.next_revision = max(watcher.next_revision, page.through + 1)
-    watcher.behind = watcher.next_revision <= state.revision
+    watcher.behind = watcher.next_revision <= state.key_revision
     changes = [change for change in changes_in(page.changes) if change.is_of(interest)]
     return Batch(changes, interest.prev_kv) if changes else None
 

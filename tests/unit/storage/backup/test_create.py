@@ -194,6 +194,7 @@ async def test_a_backup_yields_while_there_are_requests(monkeypatch: pytest.Monk
 async def test_reads_and_writes_count_as_requests(node: LocalNode) -> None:
     requests = node.server.backend.backups.pace._requests
     async with client_of(node) as client:
+        await client.kv.put("k", "first")  # the first key skips a revision
         before = requests()
         await client.kv.put("k", "v")
         await client.kv.get("k")

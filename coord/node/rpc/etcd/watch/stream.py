@@ -134,7 +134,7 @@ class WatchStream(EtcdStream):
     def _create(self, request: pb.WatchCreateRequest) -> None:
         state = self.backend.state
         interest = _interest_in(request)
-        watcher = Watcher(interest, request.start_revision or state.revision + 1, self._wake)
+        watcher = Watcher(interest, request.start_revision or state.key_revision + 1, self._wake)
         reason = self._objection(request, interest)
         if not reason and not self._hub.add(watcher, self.handle.owner):
             reason = TOO_MANY
@@ -149,7 +149,7 @@ class WatchStream(EtcdStream):
         if request.progress_notify:
             self._shared.quiet_since[watcher] = (self._loop.time(), self)
             self._shared.keep_ticking()
-        if watcher.next_revision > state.revision + 1:
+        if watcher.next_revision > state.key_revision + 1:
             highest = max(self._future_start[0], watcher.next_revision)
             self._future_start = (highest, self._loop.time())
         if watcher.behind:
@@ -224,14 +224,14 @@ class WatchStream(EtcdStream):
         """Tell a watcher that has nothing to send up to which revision that is so."""
         is_stalled = len(self._notices) >= _MAX_NOTICES
         is_idle = not (watcher.is_ready or watcher.behind or is_stalled or self._owed)
-        if is_idle and watcher.next_revision <= self.backend.state.revision + 1:
+        if is_idle and watcher.next_revision <= self.backend.state.key_revision + 1:
             self._notify(watch_id=watcher.watch_id)
 
     def _set_ceiling(self) -> None:
         """Fix the revision of the notices that are owed. A watcher may have resumed here from a
         node that was further ahead; then the notices wait until this node has caught up."""
         self._unpark()
-        revision = self.backend.state.revision
+        revision = self.backend.state.key_revision
         start, requested_at = self._future_start
         age_ms = self.backend.replicator.age_ms()
         is_current = age_ms is not None and age_ms <= (self._loop.time() - requested_at) * 1_000
@@ -263,7 +263,7 @@ class WatchStream(EtcdStream):
 
     def _notify(self, **fields: object) -> None:
         notice = pb.WatchResponse(**fields).SerializeToString()  # type: ignore[arg-type]
-        self._notices.append(self._shared.header(self.backend.state.revision) + notice)
+        self._notices.append(self._shared.header(self.backend.state.key_revision) + notice)
         self._work.set()
 
     def _wake(self, watcher: Watcher) -> None:
