@@ -12,6 +12,8 @@ from typing import Final
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.ports import ClaimedTask, JournalApi
 from agentnode.hosting.quiet import notify
+from agentnode.replay.calls import Kind
+from agentnode.replay.slots import Note, address_in, shortened
 from coord.client import JournalResult, JournalState, JournalWrite
 
 EFFECT_TIMEOUT_MS: Final = 300_000
@@ -41,7 +43,17 @@ class EffectTracker:
                     self.unfinished.add(item.key)  # the same request may have ended it before
                 else:
                     self.unfinished.discard(item.key)
+            elif self.unfinished and (failed := _failed_effect(item.key)) is not None:
+                self.unfinished -= {key for key in self.unfinished if shortened(key) == failed}
         return results
+
+
+def _failed_effect(key: str) -> str | None:
+    """Return the identity of the effect whose exception or cancellation an entry records. Its
+    announcement stays open in the journal, but no outcome will follow."""
+    address, note = address_in(key) or (None, None)
+    is_end = note in (Note.FAILED, Note.CANCELLED)
+    return address.identity if is_end and address and address.kind is Kind.EFFECT else None
 
 
 async def release_between_effects(attempts: Mapping[HeldTask, EffectTracker], wait_ms: int) -> None:

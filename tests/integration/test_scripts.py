@@ -1,6 +1,7 @@
 """Scripts that call `agent.run`, and servers that use `agent.serve`, on real nodes."""
 
 import asyncio
+import contextlib
 import contextvars
 import logging
 import os
@@ -269,6 +270,39 @@ async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(mon
         await asyncio.to_thread(agent.run, own)
         assert [(await one.status()).name for one in handles] == ["READY", "READY"]
     assert sent == ["mail"]
+
+
+@pytest.mark.parametrize("end", [ConnectionError, TimeoutError])
+@pytest.mark.parametrize("key", ["mail", "long" * 60])
+async def test_an_effect_that_has_failed_does_not_delay_the_exit(monkeypatch, key, end):
+    monkeypatch.setitem(host._TIMEOUTS, "drain_timeout_ms", 0)
+    agent, caught = Agent(), asyncio.Event()
+
+    async def send() -> None:
+        if end is ConnectionError:
+            raise end
+        limits[0].reschedule(0)
+        await asyncio.Event().wait()
+
+    limits: list[asyncio.Timeout] = []
+
+    @agent.task()
+    async def other(ctx: Context) -> None:
+        with contextlib.suppress(end):
+            async with asyncio.timeout(None) as limit:
+                limits.append(limit)
+                await ctx.once(send, key=key)
+        caught.set()
+        await asyncio.Event().wait()
+
+    @agent.task()
+    async def own() -> None:
+        await caught.wait()
+
+    async with local_node() as node, agent.connect(node.address):
+        handle = await other.submit()
+        await asyncio.wait_for(asyncio.to_thread(agent.run, own), 20)
+        assert (await handle.status()).name == "READY"
 
 
 async def test_an_effect_that_begins_again_still_delays_the_exit():
