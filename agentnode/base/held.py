@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from coord.common.tracing.spans import Span
 
 _MAX_MARGIN_S = 1.0
+SIGNALLED = "a signal has reached the worker's subprocesses"
 
 # The error reasons which mean that the worker no longer holds the task.
 LOST_REASONS = frozenset(
@@ -74,6 +75,10 @@ class HeldTask:
     # Learns of renewals that the event loop was too busy to read. Any thread may call it.
     catch_up: Callable[[], None] | None = None
     span: Span | None = None  # of the attempt, if this process traces
+    # Whether a signal has reached the attempt's subprocesses: see `agentnode.base.sentinels`.
+    was_signalled: Callable[[], bool] = bool
+    # The handler can have noticed a cancellation, so what it returns may be a reaction to that.
+    sees_cancellation = False
 
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim
@@ -134,8 +139,22 @@ class HeldTask:
             self.catch_up()
         return self.cancelled.is_set() or clock.now_s() >= self.lease_expires
 
+    def check_cut_short(self, *, noticed: bool = True) -> None:
+        """Raise TaskCancelledError if the worker's shutdown may have made a handler or a step
+        return early. `noticed` is False for a step that the cancellation has not reached."""
+        if noticed and self.sees_cancellation and self.cancel_reason is CancelReason.DRAIN:
+            raise self.cancellation()
+
+    def check_signalled(self) -> None:
+        """Give up the attempt and raise TaskCancelledError if a signal has reached its
+        subprocesses. Call this on the event loop before anything is recorded."""
+        if self.was_signalled():
+            self.cancel(CancelReason.DRAIN, SIGNALLED)
+            raise self.cancellation()
+
     def cancellation(self) -> TaskCancelledError:
         """Return the error that says why the attempt was given up."""
+        self.sees_cancellation = True
         reason = self.cancel_reason or CancelReason.LEASE_LOST
         return TaskCancelledError(
             f"{reason}: {self.cancel_detail}" if self.cancel_detail else str(reason)
@@ -201,6 +220,8 @@ class HeldTask:
     def report(self, *, checkpoint: bytes | None = None, progress: int | None = None) -> None:
         """Leave a report for the next heartbeat. It replaces an older one. Any thread may call
         this."""
+        if checkpoint is not None and self.was_signalled():
+            return
         with self._lock:
             self._reports += 1
             if checkpoint is not None:

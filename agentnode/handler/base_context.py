@@ -286,6 +286,7 @@ class BaseContext:
         The property also checks the clock, so it is accurate even right after the process was
         suspended.
         """
+        self._held.sees_cancellation = True
         return self._held.is_cancelled
 
     def check_cancelled(self) -> None:

@@ -67,6 +67,7 @@ class TaskContext(BaseContext):
     def cancelled(self) -> Any:
         """A `threading.Event` that is set when the attempt is cancelled. Use its `wait` method as
         an interruptible sleep."""
+        self._held.sees_cancellation = True
         return self._held.cancelled
 
     def flush(self) -> None:

@@ -9,9 +9,11 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from agentnode.base import identity
+from agentnode.base.forks import default_signals_in_forks
 from agentnode.base.logs import get_logger, load_structlog
 from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import is_worth_repeating
+from agentnode.base.sentinels import sentinels
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.cells import ipython_shell
@@ -66,7 +68,7 @@ async def working(
         queues=config.queues,
         slots=0 if auto_slots else config.slots,  # load reports carry automatic slots
     )
-    with logging_quietly():
+    with logging_quietly(), default_signals_in_forks(), sentinels():
         async with client, aclosing(HostedRunner(registry)) as runner:
             await _connect(client, config)
             if not cluster.is_embedded:

@@ -11,7 +11,9 @@ from collections.abc import Callable, Iterator
 
 import structlog
 
+from agentnode.base.forks import default_signals_in_forks
 from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.base.sentinels import sentinels
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.process.backlog import suggest_more_slots
@@ -126,7 +128,8 @@ def _signals(worker: Worker) -> Iterator[None]:
     for number in numbers:
         loop.add_signal_handler(number, worker.stop)
     try:
-        yield
+        with default_signals_in_forks(), sentinels():
+            yield
     finally:
         for number in numbers:
             loop.remove_signal_handler(number)

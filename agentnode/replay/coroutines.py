@@ -295,6 +295,7 @@ class DurableCall:
         except BaseException as error:
             await self._failed(error)
             raise
+        run.held.check_cut_short(noticed=self._was_cancelled)
         changes = self._given.changes(self._slot) if self._given else ()
         outcome, value = self._call.round_trip(value)
         if value is MISMATCH:

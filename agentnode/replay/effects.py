@@ -47,6 +47,7 @@ class Effects:
         self, held: HeldTask, journal: Journal, write: Write, history: History, kv: KvApi
     ) -> None:
         claim = self._claim = held.claim
+        self._held = held
         self._journal = journal
         self._write = write
         self._history = history
@@ -122,11 +123,13 @@ class Effects:
 
     async def finish_in_ledger(self, intent: ledger.Intent, outcome: bytes) -> None:
         """Record the outcome of an effect that is in the ledger."""
+        self._held.check_signalled()
         await self._ledger.finish(intent, stored(outcome))
 
     async def abandon(self, announced: Announced) -> None:
         """Withdraw the announcement, because the effect certainly did not happen."""
         if announced.intent is not None:
+            self._held.check_signalled()
             await self._ledger.abandon(announced.intent)
             return
         await self._write(JournalWrite(JournalState.EFFECT_NOT_DONE, announced.call.identity))

@@ -240,6 +240,7 @@ async def insist(held: HeldTask, call: Callable[[], Awaitable[_T]], *, late_s: f
     """Repeat a call until the cluster has room and answers, or until `late_s` after the lease is
     lost. Raises TaskCancelledError if another worker has the task, and PermanentError if the
     journal is full."""
+    held.check_signalled()
     while True:
         try:
             return await call()

@@ -161,6 +161,7 @@ class BlockingCall:
         except Exception as error:
             self._failed(error)
             raise
+        self._run.held.check_cut_short()
         changes, marks = self._changes(), self._run.marker.entry_marks(self._call, self._slot)
         outcome, value = self._call.round_trip(self._refuse_coroutine(value))
         if value is MISMATCH:

@@ -40,6 +40,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any, cast
 
+from agentnode.base import sentinels
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Stopped, bounded, from_exception
@@ -108,6 +109,7 @@ class ExecRunner:
         return self._types
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
+        held.was_signalled = sentinels.watch(apart=True)
         run = Run(held, services)
         return await run.finish(await self._run(run, held, services))
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
+from agentnode.base import sentinels
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.outcome import (
@@ -133,6 +134,7 @@ class RegistryRunner:
         if handler is None:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
+        held.was_signalled = sentinels.watch()
         outcome = await run_handler(handler, _new_run(handler, held, services))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)
@@ -213,6 +215,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
     process, own_task = os.getpid(), asyncio.current_task()
     assert own_task is not None
     held.on_cancel(own_task.cancel)
+    held.sees_cancellation = True
     outcome: Outcome
     around = None
     try:
@@ -291,6 +294,7 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
     given = result.releases if isinstance(result, Result) else ()
     locks = [one if isinstance(one, LockGrant) else one.inner for one in given]
     try:
+        context._held.check_cut_short()
         value, commit = context.committed(result)
         return Done(handler.encode(value), commit, context.prerequisites, locks)
     except BaseException:

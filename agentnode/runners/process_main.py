@@ -22,6 +22,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from agentnode.base import identity, logs
+from agentnode.base.forks import default_signals_in_forks
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
@@ -268,7 +269,7 @@ async def serve(fd: int, lease_fd: int, registry: Registry | LoadError) -> None:
     asyncio.get_running_loop().add_reader(leases.end, leases.drain)
     _pulse(writer)
     workers: dict[int, _Worker] = {}
-    with guarded():
+    with guarded(), default_signals_in_forks():
         async with asyncio.TaskGroup() as attempts:
             while message := await _next_message(reader):
                 token = message["token"]

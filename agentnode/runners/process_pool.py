@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from typing import Any, Final, NamedTuple
 
+from agentnode.base import sentinels
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Stopped, Suspended, Unhandled
 from agentnode.base.ports import Charges, CoordError
@@ -119,6 +120,7 @@ class _Apart:
 
     async def run(self) -> Outcome | _Crash:
         """Return how the attempt ended."""
+        self.held.was_signalled = sentinels.watch(apart=True)
         claim = wire.claim_to_json(claim_for_subprocess(self.held))
         news = asyncio.ensure_future(self._tell_news())
         self._process.add(self)

@@ -17,7 +17,7 @@ from dataclasses import field
 from functools import partial
 from typing import Any, cast
 
-from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, loss_level
+from agentnode.base.held import LOST_REASONS, SIGNALLED, CancelReason, HeldTask, loss_level
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -89,6 +89,9 @@ class Settlement:
         if held.lost:
             detail = held.cancel_detail
             return Ending("task dropped", loss_level(detail), {"reason": detail})
+        if held.was_signalled():
+            await self._store_last_checkpoint(held)
+            return await self.give_back(held, f"{CancelReason.DRAIN}: {SIGNALLED}")
         if isinstance(outcome, Done):
             return await self._commit(held, outcome)
         if isinstance(outcome, Restarted):
