@@ -76,6 +76,7 @@ class Session:
         self.session_id = session_id
         self.ttl_ms = ttl_ms
         self.compressor: Compressor | None = None  # if the cluster accepts compressed values
+        self.detects_reuse = False  # the cluster refuses another request under a used sequence
         self.lost = asyncio.Event()
         self.alive_until_s = alive_at_s + ttl_ms / 1_000
         self.renewed_at_s = alive_at_s
@@ -360,6 +361,7 @@ class SessionKeeper:
         )
         self._nonce = os.urandom(16)
         session = Session(reply.session_id, reply.ttl_ms or options.ttl_ms, sent_at_s)
+        session.detects_reuse = reply.accepts_compression  # which came with a later feature level
         if reply.accepts_compression and options.compress:
             session.compressor = Compressor()
         if self.offer is not None:

@@ -3,9 +3,10 @@ any node.
 
 The node claims tasks under sequences that it is given in advance, together with the free slots.
 When a stream ends, sequences that are not accounted for may have brought tasks that nobody has
-heard of. The link repeats them as plain claims that do not wait, and the cluster answers a repeat
-with what the first try brought. Until that is known, the link does not state the slots again that
-they could have filled.
+heard of. If the node has not noticed the end, they may even bring tasks later. So the link revokes
+each: it uses the sequence for a request that does nothing, after which the log refuses any claim
+under it. If a claim was first, the link repeats that, and the cluster answers with the same tasks.
+Until that is known, the link does not state the slots again that they could have filled.
 
 The link leaves a node that stops, or no longer leads, in an orderly way. It asks the node to stop.
 The node then says which sequences are unused, and answers the requests that it has.
@@ -24,7 +25,7 @@ from coord.client.context import ClientContext
 from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, Ticket
 from coord.client.tasks.convert import ending_task, lost_task
-from coord.client.tasks.methods import CLAIM, HEARTBEAT
+from coord.client.tasks.methods import CLAIM, HEARTBEAT, RELEASE
 from coord.client.tasks.slots import Key, Slots
 from coord.client.tasks.work_stream import PATH, WorkStream
 from coord.client.transport.channel import ClientMethod, Connection, Rep, Req
@@ -51,6 +52,7 @@ _FEW_SEQUENCES: Final = 1
 _RESTOCK_S: Final = 0.1
 # The time for which the link does not ask a node that stops again: it may still lead.
 _AWAY_S: Final = 2.0
+_NO_LEASE: Final = pb.ReleaseItem(task_id="t0")  # no task has this ID
 _SPREAD_S: Final = 2.0  # for each unit of `Discovery.crowding` above 1
 
 
@@ -376,16 +378,22 @@ class WorkLink:
 
     async def _recover(self, session: Session, handed: Sequence[_Handed], slots: int) -> None:
         try:
-            for one in handed:
+            revoked = await asyncio.gather(*[self._revoke(session, one.ticket) for one in handed])
+            for one, is_revoked in zip(handed, revoked, strict=True):
                 with one.ticket as ticket:
                     # All slots are filled, so nothing else can have been claimed.
-                    if slots and not session.lost.is_set():
+                    if slots and not is_revoked and not session.lost.is_set():
                         slots -= await self._claim_again(session, ticket, one.at_s, slots)
         finally:
             self._recovering -= 1
             self._slots.give(slots)
             self.speak()
             self._listener.changed()
+
+    async def _revoke(self, session: Session, ticket: Ticket) -> bool:
+        """Use up a sequence. Return False if a claim may have used it before."""
+        request = pb.ReleaseRequest(header=ticket.header(), items=[_NO_LEASE])
+        return session.detects_reuse and await self._insist(session, RELEASE, request) is not None
 
     async def _claim_again(
         self, session: Session, ticket: Ticket, since_s: float, slots: int
@@ -400,20 +408,27 @@ class WorkLink:
             worker=terms.worker,
             journal_format=JOURNAL_FORMAT,
         )
+        reply = await self._insist(session, CLAIM, request)
+        if reply is None:
+            return 0  # perhaps forgotten: if it brought tasks, their leases run out
+        for task in reply.tasks:
+            self._slots.fill_taken((task.task_id, task.fencing_token))
+            self._listener.arrived(task, session.session_id, since_s, reply.header.cluster_id)
+        return len(reply.tasks)
+
+    async def _insist(
+        self, session: Session, method: ClientMethod[Req, Rep], request: Req
+    ) -> Rep | None:
+        """Repeat a request until it has a response. Return None if it is refused for good."""
         while True:
             try:
-                reply = await self._caller.call(CLAIM, request, Deadline(self._core.timeout_ms))
+                return await self._caller.call(method, request, Deadline(self._core.timeout_ms))
             except SessionExpiredError:
                 self._core.keeper.lost(session)
-                return 0
+                return None
             except CoordError as error:
                 if not error.retryable:
-                    return 0  # perhaps forgotten: if it brought tasks, their leases run out
-                continue
-            for task in reply.tasks:
-                self._slots.fill_taken((task.task_id, task.fencing_token))
-                self._listener.arrived(task, session.session_id, since_s, reply.header.cluster_id)
-            return len(reply.tasks)
+                    return None
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)

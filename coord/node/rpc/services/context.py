@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import math
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -57,6 +57,7 @@ from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.level_keeper import LevelKeeper
 from coord.node.runtime.output.task_output import TaskOutput
 from coord.node.runtime.proposer import Proposer
+from coord.node.runtime.repeats import Repeats, replaced
 from coord.node.runtime.shares import Shares
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.node.runtime.state_quota import StateQuota
@@ -128,6 +129,7 @@ class Backend:
     worker_loads: WorkerLoads = field(default_factory=WorkerLoads)
     logins: Logins = field(default_factory=Logins)
     _compression: CompressionCheck = field(default_factory=CompressionCheck)
+    _repeats: Repeats = field(default_factory=Repeats)
     _parked: Shares = field(default_factory=lambda: Shares(MAX_PARKED))
 
     @property
@@ -348,6 +350,23 @@ class Backend:
             yield
         finally:
             self._parked.give_back(owner, 1)
+
+    @asynccontextmanager
+    async def until_repeated(self, call: Call, request_id: RequestId | None) -> AsyncIterator[bool]:
+        """Run a waiting call in the block, and end it with CallError if its request arrives again.
+        Yield whether it is such a repeat itself: see `Repeats.enter`."""
+        limit, user = asyncio.timeout(None), call.caller.user
+        end = partial(limit.reschedule, 0)
+        try:
+            async with limit:
+                try:
+                    yield self._repeats.enter(user, request_id, end)
+                finally:
+                    self._repeats.leave(user, request_id, end)
+        except TimeoutError:
+            if limit.expired():
+                raise replaced() from None
+            raise
 
     def hold_for(self, remaining_ms: int) -> int:
         """Return how long a renewal may be held back without a risk that its session or lease

@@ -59,22 +59,32 @@ class Claiming:
             raise refusal(session_required("claiming"))
         backend.authorize(call, command)
         with backend.parked(call):
-            return await self._claim(call, command, request_id)
+            async with backend.until_repeated(call, request_id) as is_repeat:
+                reply = await self._claim(call, command, request_id, is_repeat)
+            if not reply.tasks:
+                return backend.respond(call, KIND, command, reply)
+            journal_format = call.parse(pb.ClaimRequest).journal_format
+            reply = await self._readable(call, request_id, reply, journal_format)
+            return await self._respond(call, request_id, reply)
 
-    async def _claim(self, call: Call, command: ClaimTasks, request_id: RequestId) -> bytes:
+    async def _claim(
+        self, call: Call, command: ClaimTasks, request_id: RequestId, is_repeat: bool
+    ) -> Claimed:
         backend, loop = self._backend, asyncio.get_running_loop()
         asked = call.parse(pb.ClaimRequest)
         until = backend.wait_until(call, asked.wait_ms)
         quota, user = backend.quota, call.caller.user
         while quota.holds_claims(backend.state, user) and not backend.is_repeat(request_id):
             if loop.time() >= until or not backend.leadership.is_leader:
-                return backend.respond(call, KIND, command, Claimed(()))
+                return Claimed(())
             await asyncio.sleep(min(_FULL_DISK_S, until - loop.time()))
         namespace = call.namespace
         queues = tuple(dict.fromkeys([(namespace, name) for name in command.queues]))
         request = ClaimRequest(request_id, command, call.raw, call.principal)
         claimant = Claimant(request_id.session_id, queues, command.max_tasks, request)
-        turn: bool | Reply = backend.claim_queue.try_enter(claimant)
+        if is_repeat:
+            backend.claim_queue.enter(claimant)
+        turn: bool | Reply = is_repeat or backend.claim_queue.try_enter(claimant)
         if not turn and not (asked.wait_ms and self._may_park_directly(call, request_id)):
             turn = await self._look_closer(call, claimant, request_id.sequence)
         in_front = False
@@ -85,7 +95,7 @@ class Claiming:
             if not turn:
                 more_ms = 0 if call.prolong is None else call.prolong(loop.time())
                 if more_ms <= 0 or not backend.leadership.is_leader:
-                    return backend.respond(call, KIND, command, Claimed(()))
+                    return Claimed(())
                 backend.authorize(call, command)
                 until, in_front = backend.wait_until(call, more_ms), False
                 continue
@@ -94,8 +104,7 @@ class Claiming:
             reply = accepted(turn)
             assert isinstance(reply, Claimed)
             if reply.tasks:
-                reply = await self._readable(call, request_id, reply, asked.journal_format)
-                return await self._respond(call, request_id, reply)
+                return reply
             turn, in_front = False, True
 
     async def _propose(

@@ -40,7 +40,12 @@ class TakingLimits:
         assert isinstance(command, TakeLimit)
         until = backend.wait_until(call, call.parse(pb.TakeLimitRequest).wait_ms)
         with backend.parked(call):
-            reply = await self._take(call, command, request_id, until)
+            async with backend.until_repeated(call, request_id) as is_repeat:
+                reply = None
+                if is_repeat:
+                    reply = accepted(await backend.submit(KIND, call, command, request_id))
+                if not (isinstance(reply, LimitTaken) and reply.taken):
+                    reply = await self._take(call, command, request_id, until)
         return backend.respond(call, KIND, command, reply)
 
     async def _take(

@@ -69,7 +69,13 @@ class Fetching:
             reply = accepted(await backend.submit(_KIND, call, command, request_id))
         else:
             backend.authorize(call, command)
-            reply = await self._in_line(call, command, request_id)
+            async with backend.until_repeated(call, request_id) as is_repeat:
+                reply = _NOTHING
+                if is_repeat:
+                    reply = accepted(await backend.submit(_KIND, call, command, request_id))
+                assert isinstance(reply, Fetched)
+                if not reply.deliveries:
+                    reply = await self._in_line(call, command, request_id)
         response = await backend.respond_with_values(call, _KIND, command, reply)
         await call.room(len(response), applied=True)
         return response
