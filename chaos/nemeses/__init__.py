@@ -8,7 +8,7 @@ from chaos.nemeses.clocks import MonotonicDrift, MonotonicJump, WallDrift, WallJ
 from chaos.nemeses.disks import Damage, FailingSyncs, FullDisk, PowerCut, SlowDisk, TornWrite
 from chaos.nemeses.leadership import Transfer
 from chaos.nemeses.members import Members
-from chaos.nemeses.network import Bandwidth, Delay, Loss, Partition, Resets
+from chaos.nemeses.network import Bandwidth, Delay, HalfOpen, Loss, Partition, Resets
 from chaos.nemeses.processes import (
     Failover,
     Kill,
@@ -41,6 +41,7 @@ NEMESES: dict[str, type[Nemesis]] = {
         Loss,
         Bandwidth,
         Resets,
+        HalfOpen,
         Transfer,
         Members,
         Snapshots,

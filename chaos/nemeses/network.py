@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from chaos.nemeses.base import TARGETS, Nemesis, names, pick
-from chaos.testbed.proxy import CUT, Mode
+from chaos.testbed.proxy import CUT, HALF_OPEN, Mode
 from chaos.testbed.socket_owner import CLIENTS, SOCK_DIAG
 
 Cut = tuple[str, str]
@@ -204,6 +204,30 @@ class Resets(Nemesis):
                 if {link.source, link.target} & set(self._victims):
                     link.reset()
             await asyncio.sleep(self.rng.uniform(*self.PAUSE_S))
+
+    async def end(self) -> None:
+        return
+
+
+class HalfOpen(Nemesis):
+    """Reset the connections of clients and workers again and again, while the nodes' ends stay
+    open, as after a NAT or a load balancer has lost its state."""
+
+    name: ClassVar[str] = "half-open"
+    needs: ClassVar[frozenset[str]] = frozenset({HALF_OPEN, SOCK_DIAG})
+    PAUSE_S = (0.7, 1.5)
+
+    async def begin(self) -> str:
+        self.victims = []
+        return "connections of clients break, and the nodes do not notice"
+
+    async def last(self, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        until = loop.time() + seconds
+        while loop.time() < until:
+            for node in self.cluster.node_ids:
+                self.cluster.links.between(CLIENTS, node).half_open()
+            await asyncio.sleep(min(self.rng.uniform(*self.PAUSE_S), until - loop.time()))
 
     async def end(self) -> None:
         return

@@ -13,6 +13,7 @@ from chaos.checkers.result import CheckBounds, CheckResult
 from chaos.histories.availability import Availability, availability, availability_within
 from chaos.histories.history import NEMESIS, HistoryEvent, of_workload
 from chaos.histories.verdicts import Verdict, worst
+from chaos.nemeses.network import HalfOpen
 from chaos.run.faults import Fault
 from chaos.run.runner import RunRecord
 from chaos.run.settle import WRITE_WITHIN_S
@@ -79,6 +80,8 @@ def judge(record: RunRecord, max_seconds: float = 60.0) -> Judgement:
         "a spared majority goes on": _in_time(record, _majority_goes_on(record)),
         "faulty disks are noticed": _faulty_disks_noticed(record),
     }
+    if "agents" in workloads and {fault.name for fault in record.faults} == {HalfOpen.name}:
+        promises["no lease lost"] = _in_time(record, _no_lease_lost(record))
     available = availability(record.probe.success_ns, *record.load_ns)
     if record.options.min_available:
         promises["available"] = _in_time(record, _available(record, available))
@@ -156,6 +159,16 @@ def _no_call_hung(record: RunRecord) -> CheckResult:
         f"{call.started_ns / 1e9:.2f} s, did not end by its deadline"
         for call in record.hung
     )
+    return CheckResult(not lines, lines[:20])
+
+
+def _no_lease_lost(record: RunRecord) -> CheckResult:
+    """Check that no task went to a dead connection. Workers reconnect immediately after a half-open
+    connection, so without other faults, they have no reason to lose a lease."""
+    events = of_workload(record.events, "agents")
+    lists = [event.value for event in events if (event.f, event.type) == ("list-tasks", "ok")]
+    lost = [task["task"] for tasks in lists for task in tasks if task["lost_leases"]]
+    lines = tuple(f"{name} lost a lease although every worker was reachable" for name in lost)
     return CheckResult(not lines, lines[:20])
 
 

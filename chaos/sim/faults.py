@@ -102,6 +102,9 @@ class FaultInjector:
         a, b = fault.nodes
         self._world.network.break_link(a, b, cut=False)
 
+    def _half_open(self, fault: Fault) -> None:
+        self._world.break_connections()
+
     def _slow(self, fault: Fault) -> None:
         a, b = fault.nodes
         self._world.network.slow_down(a, b, fault.amount)

@@ -126,6 +126,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.1),
         Profile("order", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.3),
+        Profile("half-open", (*["half_open"] * 12, *LINKS, "kill_leader", "transfer", "stall"),
+                (600, 4_000), (40, 120), late=0.1, think_s=0.1, heal=0.2, storm_s=6.0),
         Profile("grants", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.1, storm_s=5.0),
         Profile("topics", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
@@ -384,7 +386,7 @@ class _FaultWriter:
         rng, ids = self.rng, self.plan.all_ids
         first, second = rng.sample(ids, 2)
         match kind:
-            case "heal" | "flood":
+            case "heal" | "flood" | "half_open":
                 return ()
             case "cut" | "one_way" | "reset" | "slow":
                 return (first, second)

@@ -30,6 +30,9 @@ class Stage(Protocol):
     def kill(self, node: SimNode, *, power_loss: bool) -> None:
         """End a node. A power loss also loses the data that its disk has not synced."""
 
+    def break_connections(self) -> None:
+        """Break the connections of waiting clients, without their nodes noticing."""
+
     def leader(self) -> SimNode | None:
         """Return the node that leads in the latest term, if there is one."""
 

@@ -29,6 +29,7 @@ from chaos.sim.promises import Promises, history_digest
 from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
+from chaos.sim.workloads.half_open import HalfOpenClient
 from chaos.sim.workloads.mailboxes import MailboxClient, check_mailbox
 from chaos.sim.workloads.operators import OperatorClient, check_operators
 from chaos.sim.workloads.rules import Warden
@@ -46,6 +47,7 @@ LOSS = 0.004  # share of the requests and replies that are lost between clients 
 REFUSAL = (StorageDamagedError,)
 _CLIENTS: dict[str, tuple[type[SimClient], int]] = {  # with the feature level that each needs
     "grants": (GrantsClient, 8),
+    "half-open": (HalfOpenClient, 0),
     "mailboxes": (MailboxClient, 8),
     "operators": (OperatorClient, 9),
     "topics": (TopicsClient, 8),
@@ -262,6 +264,11 @@ class World:
         return max(leading, key=lambda node: node.term, default=None)
 
     # ClientPort
+
+    def break_connections(self) -> None:
+        for client in self.clients:
+            if isinstance(client, HalfOpenClient):
+                client.break_connection()
 
     def ask(self, node_id: str, action: Callable[[Service, Done], None], done: Done) -> None:
         rng = self._rng

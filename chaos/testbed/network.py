@@ -43,7 +43,7 @@ class Network(ABC):
 
     @classmethod
     def lacks(cls) -> frozenset[str]:
-        """Return which of "delay", "loss" and `SOCK_DIAG` the network lacks on this machine."""
+        """Return which of "delay", "loss", `HALF_OPEN` and `SOCK_DIAG` the network lacks here."""
         return frozenset()
 
     @abstractmethod

@@ -5,7 +5,8 @@ through it runs over a pair of directed `Link`s, forth and back, which are named
 ends. The state of a link decides what happens to the bytes in its direction. They may pass, be
 delayed, pass at a limited rate, or be held back. The last case is a black hole: nothing arrives,
 nobody is notified, and TCP keeps the bytes for later. A refused link closes its connections and
-accepts no new ones. Bytes of one connection never overtake each other.
+accepts no new ones. A half-open connection is reset at the caller's end only, and what the target
+sends is discarded. Bytes of one connection never overtake each other.
 
 Bytes are held back and not dropped, because a TCP connection over a cut network looks the same to
 its ends: after the heal, retransmission delivers the bytes that were under way.
@@ -28,6 +29,7 @@ HOST = "127.0.0.1"
 CONNECT_TIMEOUT_S = 2.0
 CHUNK_BYTES = 64 * 1024
 RETRANSMISSION_MS = 200.0  # the minimum time before Linux retransmits
+HALF_OPEN = "half-open connections (--network proxy)"  # a capability of networks
 MAX_HELD_BYTES = 4 * 1024 * 1024  # in one direction of one connection; at this size, reading stops
 
 
@@ -79,6 +81,15 @@ class Link:
         """Reset every connection on this link, like a TCP RST."""
         for stream in tuple(self.streams):
             stream.abort()
+
+    def half_open(self) -> None:
+        """Reset every connection on this link for its caller, but keep the other end open."""
+        for stream in tuple(self.streams):
+            stream.abort(_HalfOpenError)
+
+
+class _HalfOpenError(ConnectionResetError):
+    """A reset that the target must not notice."""
 
 
 class Links:
@@ -166,7 +177,12 @@ class Door:
         rng = self._links.rng
         streams = (_Stream(forth, reader, onward, rng), _Stream(back, there, writer, rng))
         try:
-            await _first_end(*(stream.run() for stream in streams))
+            try:
+                await _first_end(*(stream.run() for stream in streams))
+            except _HalfOpenError:
+                writer.transport.abort()
+                while await there.read(CHUNK_BYTES):  # until the target gives up
+                    pass
         except BaseException:
             onward.transport.abort()
             raise
@@ -219,8 +235,10 @@ class _Stream:
         self._held_bytes = 0
         self._arrived, self._room = asyncio.Event(), asyncio.Event()
         self._reset = asyncio.Event()
+        self._error = ConnectionResetError
 
-    def abort(self) -> None:
+    def abort(self, error: type[ConnectionResetError] = ConnectionResetError) -> None:
+        self._error = error
         self._reset.set()
 
     async def run(self) -> None:
@@ -232,7 +250,7 @@ class _Stream:
 
     async def _until_reset(self) -> None:
         await self._reset.wait()
-        raise ConnectionResetError
+        raise self._error
 
     async def _read(self) -> None:
         clock = asyncio.get_running_loop().time

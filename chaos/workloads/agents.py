@@ -96,5 +96,6 @@ def _listed(task: Task) -> dict[str, Any]:
         "payload": task.idempotency_key if task.payload_dropped else json.loads(task.payload),
         "state": task.state.name,
         "attempt": task.attempt,
+        "lost_leases": task.lost_leases,
         "result": json.loads(task.result) if task.result else None,
     }

@@ -234,3 +234,35 @@ def test_every_nemesis_against_every_workload(tmp_path: Path, cell: Cell) -> Non
     code, printed = run.wait(250)
     assert code == 0, printed
     assert run.nothing_is_left()
+
+
+DEAD_STREAMS_TAKE_TASKS = """
+import sys
+
+if "agentnode" in sys.orig_argv:
+    from coord.client.tasks.work_link import WorkLink
+
+    async def never(*_):
+        return False
+
+    WorkLink._revoke = never
+elif "serve" in sys.orig_argv:
+    from coord.node.runtime.repeats import Repeats
+
+    Repeats.enter = lambda *_: False
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("planted", [False, True])
+def test_half_open_connections_lose_no_lease(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, planted: bool
+) -> None:
+    if planted:
+        (tmp_path / "sitecustomize.py").write_text(DEAD_STREAMS_TAKE_TASKS)
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    options = "--workload agents --nemesis half-open --nodes 1 --duration 8 --seed 1"
+    run = ChaosRun(tmp_path, *options.split())
+    _, printed = run.wait()
+    promise = run.results()["promises"]["no lease lost"]
+    assert any("lost a lease" in line for line in promise["anomalies"]) is planted, printed

@@ -46,6 +46,7 @@ from coord.core.workflows.state.tables import FlowTables
 from coord.node.codec.envelope import BatchCache
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.proposer import Proposer
+from coord.node.runtime.repeats import Repeats
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.election import Election
 from coord.replication.engine.log import EngineLog
@@ -461,6 +462,10 @@ def first_commits_are_undone_first(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(cleanup, "order_of_undo", forwards)
 
 
+def repeats_end_nothing(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Repeats, "enter", lambda *_: False)
+
+
 BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     # name: what is broken, what the check says, under which faults
     "filter": (no_filter, "", "links"),
@@ -495,6 +500,7 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     "signals": (signals_are_taken_again, "one wait each", "busy"),
     "revocations": (revocations_are_forgotten, "is revoked, and was answered", "busy"),
     "waiting claims": (waiting_claims_are_not_asked, "is revoked, and was answered", "busy"),
+    "dead connections": (repeats_end_nothing, "on a dead connection", "half-open"),
     "early joins": (joins_fire_early, "a node opens when its join holds", "workflows"),
     "late joins": (joins_never_fire, "a node does not open late", "workflows"),
     "failures": (failures_count_as_success, "edges of a node", "workflows"),

@@ -72,7 +72,7 @@ def test_seeds_of_larger_clusters_are_clean(nodes: int, seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("profile", ["leader-lease", "new-disks", "power"])
+@pytest.mark.parametrize("profile", ["half-open", "leader-lease", "new-disks", "power"])
 def test_profiles_that_the_first_seeds_miss_are_clean(profile: str) -> None:
     assert_clean(1_000, profile=profile)
 

@@ -12,8 +12,9 @@ from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 from coord.core.base.names import in_default
 from coord.core.batch import Reply
 from coord.core.tasks.commands.claim import Claimed
-from coord.node.runtime.claim_queue import Claimant, ClaimQueue
+from coord.node.runtime.claim_queue import Claimant, ClaimQueue, ParkedClaim
 from coord.node.runtime.matches import ClaimRequest
+from coord.node.runtime.repeats import Repeats, replaced
 
 NOTHING = Claimed(())
 
@@ -24,6 +25,7 @@ class Claiming:
     def __init__(
         self,
         claims: ClaimQueue[SimOutcome],
+        repeats: Repeats,
         scheduler: NodeScheduler,
         request: ClaimRequest,
         wait_s: float,
@@ -37,20 +39,41 @@ class Claiming:
         self._claimant = Claimant(session_id, queues, command.max_tasks, request)
         self._until = scheduler.time() + wait_s
         self._submit = submit
-        self._answer = answer
+        self._respond = answer
+        self._repeats, self._request_id = repeats, request.request_id
+        self._parked: ParkedClaim[SimOutcome] | None = None
+        self._is_over = False
 
     def begin(self) -> None:
         """Submit the claim if there is something to claim, else let it wait."""
-        if self._claims.try_enter(self._claimant):
+        if self._repeats.enter("", self._request_id, self._replace):
+            self._claims.enter(self._claimant)
+            self._submit(self._ended)
+        elif self._claims.try_enter(self._claimant):
             self._submit(self._ended)
         else:
             self._park(first=False)
 
+    def _replace(self) -> None:
+        if self._parked is not None:
+            self._claims.give_up(self._parked)
+        self._answer(replaced())
+
+    def _answer(self, reply: Reply | BaseException) -> None:
+        if not self._is_over:
+            self._is_over = True
+            self._repeats.leave("", self._request_id, self._replace)
+            self._respond(reply)
+
     def _park(self, *, first: bool) -> None:
         left_s = self._until - self._scheduler.time()
-        self._claims.park(self._claimant, left_s, first=first).turn.add_done_callback(self._turned)
+        self._parked = parked = self._claims.park(self._claimant, left_s, first=first)
+        parked.turn.add_done_callback(self._turned)
 
     def _turned(self, turn: SimOutcome) -> None:
+        self._parked = None
+        if self._is_over:
+            return
         error = turn.exception()
         if error is not None:
             self._answer(error)
@@ -61,7 +84,8 @@ class Claiming:
 
     def _ended(self, outcome: SimOutcome) -> None:
         self._claims.leave(self._claimant)
-        if outcome.cancelled():
+        if outcome.cancelled() or self._is_over:
+            self._repeats.leave("", self._request_id, self._replace)
             return
         error = outcome.exception()
         if error is not None:

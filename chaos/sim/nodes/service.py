@@ -37,6 +37,7 @@ from coord.node.runtime.driver import Driver, DriverLog
 from coord.node.runtime.errors import CallError, level_too_low
 from coord.node.runtime.matches import ClaimRequest
 from coord.node.runtime.proposer import ProposerLimits
+from coord.node.runtime.repeats import Repeats
 from coord.node.runtime.sealer import Sealer
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.port import (
@@ -176,6 +177,7 @@ class Service:
         self.host = ObservedHost(port, self.clock, cache, build)
         self.scheduler = port.scheduler
         self._leadership = _LeaderView()
+        self._repeats = Repeats()
         limits = ProposerLimits(
             max_waiting=plan.max_waiting,
             max_entry_requests=plan.max_items,
@@ -252,7 +254,7 @@ class Service:
         request_id = RequestId(item.session_id, item.sequence, item.acked_below)
         principal = principal_in(item.principal) if item.principal else ANONYMOUS
         request = ClaimRequest(request_id, command, item.raw, principal)
-        Claiming(claims, scheduler, request, wait_s, submit, answer).begin()
+        Claiming(claims, self._repeats, scheduler, request, wait_s, submit, answer).begin()
 
     def _submit(self, item: EnvelopeItem, owner: str, hold_ms: int) -> SimOutcome:
         command = self._build.decode(item.kind, item.raw)

@@ -489,12 +489,15 @@ class SimClient:
         owner = str(self.number)
         if kind is TaskKind.CLAIM_TASKS:
             wait_s = self._rng.choice(CLAIM_WAITS_S)
-            self._begin(f, key, value, lambda s, d: s.claim(item, wait_s, d, owner=owner), finish)
+            self._begin(f, key, value, self._claiming(item, wait_s), finish)
             return
         hold_ms = HOLD_BACK_MS if kind is TaskKind.HEARTBEAT_TASKS else 0
         self._begin(
             f, key, value, lambda s, d: s.write(item, d, owner=owner, hold_ms=hold_ms), finish
         )
+
+    def _claiming(self, item: EnvelopeItem, wait_s: float) -> Callable[[Service, Done], None]:
+        return lambda service, done: service.claim(item, wait_s, done, owner=str(self.number))
 
     def _signed(self, item: EnvelopeItem) -> EnvelopeItem:
         return self._promises.credentials.signed(self.number, item)
