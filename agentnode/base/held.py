@@ -75,7 +75,7 @@ class HeldTask:
     # Learns of renewals that the event loop was too busy to read. Any thread may call it.
     catch_up: Callable[[], None] | None = None
     span: Span | None = None  # of the attempt, if this process traces
-    # Whether a signal has reached the attempt's subprocesses: see `agentnode.base.sentinels`.
+    # Whether a signal has reached the attempt's subprocesses: see `agentnode.runners.sentinels`.
     was_signalled: Callable[[], bool] = bool
     # The handler can have noticed a cancellation, so what it returns may be a reaction to that.
     sees_cancellation = False

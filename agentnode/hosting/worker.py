@@ -9,11 +9,9 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from agentnode.base import identity
-from agentnode.base.forks import default_signals_in_forks
 from agentnode.base.logs import get_logger, load_structlog
 from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import is_worth_repeating
-from agentnode.base.sentinels import sentinels
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.cells import ipython_shell
@@ -24,6 +22,8 @@ from agentnode.hosting.predecessors import session_labels, take_over
 from agentnode.hosting.quiet import logging_quietly
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runner import HostedRunner
+from agentnode.runners.forks import default_signals_in_forks
+from agentnode.runners.sentinels import sentinels
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.startup import open_session

@@ -11,15 +11,15 @@ from collections.abc import Callable, Iterator
 
 import structlog
 
-from agentnode.base.forks import default_signals_in_forks
 from agentnode.base.ports import CoordError, is_worth_repeating
-from agentnode.base.sentinels import sentinels
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.process.backlog import suggest_more_slots
 from agentnode.process.idle import stop_when_idle
+from agentnode.runners.forks import default_signals_in_forks
 from agentnode.runners.in_process import Runner
 from agentnode.runners.loop import guarded
+from agentnode.runners.sentinels import sentinels
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard

@@ -40,7 +40,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any, cast
 
-from agentnode.base import sentinels
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Stopped, bounded, from_exception
@@ -53,6 +52,7 @@ from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServ
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import composed, parts_of
 from agentnode.replay.run import Run
+from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
 from coord.security.credentials import TOKEN_VARIABLE
 

@@ -18,7 +18,6 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from agentnode.base import sentinels
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.outcome import (
@@ -56,6 +55,7 @@ from agentnode.replay.generated import read_stably, read_stably_blocking
 from agentnode.replay.inputs.recorder import INPUTS_LEVEL
 from agentnode.replay.run import Run
 from agentnode.replay.unreadable import may_drop
+from agentnode.runners import sentinels
 from agentnode.runners.fingerprint import fingerprint_of
 from agentnode.runners.leftovers import warn_of_leftovers
 from agentnode.sdk.middleware.attempts import AroundAttempt

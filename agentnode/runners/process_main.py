@@ -22,7 +22,6 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from agentnode.base import identity, logs
-from agentnode.base.forks import default_signals_in_forks
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
@@ -35,6 +34,7 @@ from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
 from agentnode.handler.workflow_input import Page
 from agentnode.runners import process_protocol as wire
+from agentnode.runners.forks import default_signals_in_forks
 from agentnode.runners.in_process import RegistryRunner, in_task
 from agentnode.runners.lease_feed import LeaseFeed
 from agentnode.runners.loading import load_registry

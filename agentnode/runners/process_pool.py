@@ -17,7 +17,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from typing import Any, Final, NamedTuple
 
-from agentnode.base import sentinels
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Stopped, Suspended, Unhandled
 from agentnode.base.ports import Charges, CoordError
@@ -26,6 +25,7 @@ from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
 from agentnode.replay.waits import Suspension, suspend
 from agentnode.runners import process_protocol as wire
+from agentnode.runners import sentinels
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.runners.process_client import HandlerProcess
 from agentnode.runners.quarantine import Quarantine, is_suspect

@@ -78,10 +78,9 @@ def judge(record: RunRecord, max_seconds: float = 60.0) -> Judgement:
         "no call hung": _in_time(record, _no_call_hung(record)),
         "no node ended": _no_node_ended(record),
         "a spared majority goes on": _in_time(record, _majority_goes_on(record)),
+        "no lease lost": _in_time(record, _no_lease_lost(record)),
         "faulty disks are noticed": _faulty_disks_noticed(record),
     }
-    if "agents" in workloads and {fault.name for fault in record.faults} == {HalfOpen.name}:
-        promises["no lease lost"] = _in_time(record, _no_lease_lost(record))
     available = availability(record.probe.success_ns, *record.load_ns)
     if record.options.min_available:
         promises["available"] = _in_time(record, _available(record, available))
@@ -165,6 +164,8 @@ def _no_call_hung(record: RunRecord) -> CheckResult:
 def _no_lease_lost(record: RunRecord) -> CheckResult:
     """Check that no task went to a dead connection. Workers reconnect immediately after a half-open
     connection, so without other faults, they have no reason to lose a lease."""
+    if {fault.name for fault in record.faults} != {HalfOpen.name}:
+        return CheckResult(True)
     events = of_workload(record.events, "agents")
     lists = [event.value for event in events if (event.f, event.type) == ("list-tasks", "ok")]
     lost = [task["task"] for tasks in lists for task in tasks if task["lost_leases"]]
