@@ -22,7 +22,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 _ECHO_TIMEOUT_S: Final = 5.0
-_PROGRAM: Final = """
+_PROGRAM: Final = """# agentnode signal sentinel
 import _signal, os, sys
 outer, inner, group = map(int, sys.argv[1:])
 if callable(_signal.getsignal(_signal.SIGINT)):

@@ -14,7 +14,7 @@ import pytest
 
 from agentnode.runners.quarantine import POOL_SIZE
 from coord.client import Client, TaskSpec, TaskState
-from tests.support.agent_processes import agent
+from tests.support.agent_processes import agent, children_of
 from tests.support.rpc import local_node
 from tests.support.secured_endpoint import secured_endpoint
 from tests.support.waiting import eventually
@@ -196,7 +196,7 @@ async def test_only_poison_tasks_end_dead(client, tmp_path, count, poisons, seco
     async with worker(tmp_path, client) as survivor:
         waiting = asyncio.create_task(client.tasks.wait(good + bad, timeout_ms=300_000))
         while not waiting.done():
-            assert len(psutil.Process(survivor.pid).children()) <= POOL_SIZE + 1  # the keeper
+            assert len(children_of(survivor.pid)) <= POOL_SIZE + 1  # the keeper
             await asyncio.wait([waiting], timeout=0.2)
     tasks = waiting.result()
     assert {task.state for task in tasks[: len(good)]} == {TaskState.COMPLETED}
@@ -261,7 +261,9 @@ async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kin
             family = psutil.Process(first.pid).children(recursive=True)
             (victim,) = [one.parent() for one in family if one.cmdline()[1:] == ["command.py"]]
             if survivor == "supervisor":
-                (keeper,) = [one for one in victim.children() if "command.py" not in one.cmdline()]
+                (keeper,) = [
+                    one for one in children_of(victim.pid) if "command.py" not in one.cmdline()
+                ]
                 keeper.kill()
             victim.kill()
             (task,) = await admin.tasks.wait(ids, timeout_ms=30_000)
@@ -318,4 +320,4 @@ async def test_unlucky_agents_run_alongside_endless_suspects(client, tmp_path) -
             for _ in range(2)
         ]
         assert isolated != restarted == spare.pid
-        assert len(psutil.Process(spare.pid).children()) == 2  # with the keeper
+        assert len(children_of(spare.pid)) == 2  # with the keeper

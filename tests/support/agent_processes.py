@@ -11,6 +11,8 @@ import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import psutil
+
 # A handler that says where it is by files in the folder it is given, and waits for `go`.
 HANDLERS = '''
 import os, time
@@ -67,6 +69,17 @@ class AgentProcess:
     async def wait(self, timeout_s: float = 30) -> int:
         """The exit code. The event loop goes on: the node may run on it."""
         return await asyncio.to_thread(self.process.wait, timeout_s)
+
+
+def children_of(pid: int) -> list[psutil.Process]:
+    """The children of a worker, except its signal sentinel."""
+
+    def is_sentinel(process: psutil.Process) -> bool:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            return any("agentnode signal sentinel" in word for word in process.cmdline())
+        return False
+
+    return [one for one in psutil.Process(pid).children() if not is_sentinel(one)]
 
 
 def _start(
