@@ -28,7 +28,8 @@ class Use:
     def __init__(self, limits: LimitsApi, held: HeldTask, name: str, cost: int) -> None:
         self.held, self.name = held, name
         self.charged = self.called_step = self.ran_step = False
-        self._limits, self._cost, self._number = limits, cost, held.new_use()
+        self.requests = self.rejections = 0  # of model requests
+        self._limits, self.cost, self._number = limits, cost, held.new_use()
         self._succeeded: bool | None = None
 
     async def take(self) -> None:
@@ -38,7 +39,7 @@ class Use:
         while not held.cancelled.is_set():
             try:
                 if await self._limits.take(
-                    held.claim, name, self._cost, use=self._number, wait_ms=_WAIT_MS
+                    held.claim, name, self.cost, use=self._number, wait_ms=_WAIT_MS
                 ):
                     return
             except CoordError as error:
@@ -64,9 +65,11 @@ class Use:
 
     async def give_back(self) -> None:
         """Release the limit, unless the end of the lease does that. A budget is not charged the
-        cost if the block has charged it, or has only replayed steps."""
+        cost if the block has charged it, has only replayed steps, or has made only model requests
+        that were rejected."""
         held = self.held
         is_paid = self.charged or (self.called_step and not self.ran_step)
+        is_paid |= 0 < self.requests == self.rejections
         charge = 0 if is_paid and held.spending.is_reportable else None
         while not held.lost and clock.now_s() < held.lease_expires:
             try:
@@ -87,12 +90,15 @@ class Use:
 _enclosing: ContextVar[tuple[Use, ...]] = ContextVar("limits", default=())  # innermost first
 
 
+def enclosing_blocks(held: HeldTask) -> dict[str, Use]:
+    """Return the innermost block of each limit around the running code."""
+    return {use.name: use for use in reversed(_enclosing.get()) if use.held is held}
+
+
 def note_charge(held: HeldTask, name: str) -> None:
     """Have a charge replace the cost of the innermost block of its limit."""
-    for use in _enclosing.get():
-        if use.held is held and use.name == name:
-            use.charged = True
-            return
+    if (use := enclosing_blocks(held).get(name)) is not None:
+        use.charged = True
 
 
 def note_step(*, runs: bool) -> None:

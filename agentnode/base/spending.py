@@ -2,7 +2,10 @@
 
 A step runs only if the journal has no outcome for it, so a charge inside a step is always new. Code
 outside steps runs again whenever the handler restarts, so the cluster counts those charges once for
-each attempt."""
+each attempt.
+
+The totals include the charges of billed model calls. A report has exactly those of its own and of
+earlier calls, so the cluster can tell them from the handler's other charges."""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Final
 
-from agentnode.base.model_calls import Call, PendingCalls
+from agentnode.base.model_calls import Call, PendingCalls, billed_charges
 from agentnode.base.ports import Charges, ClaimedTask
 
 BUDGET: Final = "/budget"
@@ -20,6 +23,9 @@ BUDGET: Final = "/budget"
 
 CHARGES_LEVEL: Final = 8
 """From this feature level on, the cluster takes charges at any time, not only with an outcome."""
+
+REQUESTS_LEVEL: Final = 10
+"""From this feature level on, the cluster follows model requests from their start to their end."""
 
 # The cluster's bounds. It takes 32 names, which leaves 8 for the budgets of enclosing workflows.
 MAX_NAMES: Final = 24
@@ -39,10 +45,16 @@ class Spending:
         self.closed = False  # the task is suspended, so its handler is only unwinding
         self.warned: set[str] = set()
         self._claim = claim
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._new: dict[str, int] = {}
         self._replayed: dict[str, int] = {}
         self._pending: PendingCalls | None = None
+        self._requests = 0
+
+    @property
+    def follows_requests(self) -> bool:
+        """True if the cluster takes the starts of model requests, and the ends of unbilled ones."""
+        return self._claim.feature_level >= REQUESTS_LEVEL
 
     @property
     def is_reportable(self) -> bool:
@@ -59,26 +71,61 @@ class Spending:
         """True if a model call is not on its way to the cluster yet."""
         return self._pending is not None and self._pending.has_unsent
 
+    @property
+    def has_unsent_start(self) -> bool:
+        """True if the start of a model request is not on its way to the cluster yet."""
+        return self._pending is not None and self._pending.has_unsent_start
+
+    def new_request(self) -> int:
+        """Return the number for a model request."""
+        with self._lock:
+            self._requests += 1
+            return self._requests
+
     def add(self, limit: str, amount: int, *, in_step: bool) -> bool:
         """Add a charge. Return False if the cluster could not take one of this name."""
-        totals = self._new if in_step or self._continues_from_checkpoint else self._replayed
         with self._lock:
-            names = self._new.keys() | self._replayed.keys()
-            if not _is_name(limit) or (limit not in names and len(names) >= MAX_NAMES):
+            if not self.acceptable({limit: amount}):
                 return False
             if not self.closed:
-                totals[limit] = min(totals.get(limit, 0) + amount, _MAX_AMOUNT)
-                self.version += 1
+                self._raise_totals({limit: amount}, replayed=self._is_replayed(in_step=in_step))
         return True
 
-    def add_call(self, call: Call, *, in_step: bool) -> bool:
-        """Add a model call. Return False if too many are waiting to be reported."""
-        if self.closed or not self.is_reportable:
-            return True
-        replayed = not (in_step or self._continues_from_checkpoint)
+    def acceptable(self, charges: Mapping[str, int]) -> dict[str, int]:
+        """Return those of these charges that the cluster could take, within its bounds."""
         with self._lock:
-            self._pending = self._pending or PendingCalls()
-            return self._pending.add({**call, "replayed": replayed})
+            names = self._new.keys() | self._replayed.keys()
+        accepted = {}
+        for name, amount in charges.items():
+            if _is_name(name) and (name in names or len(names) < MAX_NAMES):
+                names.add(name)
+                accepted[name] = max(0, min(amount, _MAX_AMOUNT))
+        return accepted
+
+    def add_call(self, call: Call, *, in_step: bool) -> bool:
+        """Add a model call, with its charges. Return False if too many are waiting to be reported.
+        A `request` was really sent, so it counts even while the handler is unwinding."""
+        if self.closed and not call.get("request"):
+            return True
+        replayed = self._is_replayed(in_step=in_step)
+        with self._lock:
+            self._raise_totals(self.acceptable(billed_charges(call)), replayed=replayed)
+            return self._queue({**call, "replayed": replayed})
+
+    def _is_replayed(self, *, in_step: bool) -> bool:
+        return not (in_step or self._continues_from_checkpoint)
+
+    def _raise_totals(self, charges: Mapping[str, int], *, replayed: bool) -> None:
+        totals = self._replayed if replayed else self._new
+        for name, amount in charges.items():
+            totals[name] = min(totals.get(name, 0) + amount, _MAX_AMOUNT)
+            self.version += 1
+
+    def _queue(self, call: Call) -> bool:
+        if not self.is_reportable:
+            return True
+        self._pending = self._pending or PendingCalls()
+        return self._pending.add(call)
 
     def acknowledge(self, report: Charges) -> None:
         """Leave the model calls of this report out of further ones."""
@@ -89,24 +136,38 @@ class Spending:
     def own(self) -> Charges:
         """Return the totals under the names that the handler has used."""
         with self._lock:
-            calls = () if self._pending is None else self._pending.next_report()
-            return Charges(dict(self._new), dict(self._replayed), calls)
+            if (pending := self._pending) is None:
+                return Charges(dict(self._new), dict(self._replayed))
+            return Charges(
+                _without(self._new, pending.charges_after_report(replayed=False)),
+                _without(self._replayed, pending.charges_after_report(replayed=True)),
+                pending.next_report(),
+            )
 
     def adopt(self, totals: Charges) -> None:
         """Take over the totals of the process that runs the handler."""
         with self._lock:
-            if not self.closed:
-                self._new, self._replayed = dict(totals.new), dict(totals.replayed)
-                self.version += 1
-        for call in totals.calls:
-            self.add_call(call, in_step=not call["replayed"])
+            if self.closed:
+                for call in totals.calls:
+                    self.add_call(call, in_step=not call["replayed"])
+                return
+            self._new, self._replayed = dict(totals.new), dict(totals.replayed)
+            self.version += 1
+            for call in totals.calls:
+                self._queue(call)
 
     def report(self) -> Charges:
         """Return the totals for the cluster."""
         own = self.own()
         named = own.new.keys() | own.replayed.keys()
         new, replayed = self._with_outer(own.new, named), self._with_outer(own.replayed, named)
-        return Charges(new, replayed, own.calls)
+        calls = [
+            {**call, "charges": self._with_outer(charges, named | charges.keys())}
+            if (charges := call.get("charges"))
+            else call
+            for call in own.calls
+        ]
+        return Charges(new, replayed, calls)
 
     def with_outcome(self) -> dict[str, int] | None:
         """Return the charges that go with the outcome, for a cluster that takes no reports."""
@@ -131,6 +192,10 @@ class Spending:
         spent = [totals[name] for name in totals if name.endswith(BUDGET) and name not in outer]
         shared = [name for name in outer if spent and name not in named]
         return {**totals, **dict.fromkeys(shared, min(sum(spent), _MAX_AMOUNT))}
+
+
+def _without(totals: Mapping[str, int], later: Mapping[str, int]) -> dict[str, int]:
+    return {name: max(0, total - later.get(name, 0)) for name, total in totals.items()}
 
 
 def _is_name(limit: object) -> bool:

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from itertools import islice
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
-from agentnode.base.tracing import note_model_call
-from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
+from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.replay.calls import Kind
 from agentnode.replay.changes.dry_run import DryRun
 from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.inputs.observed import begin_observed
-from agentnode.replay.scope import current_step
-from coord.client.journal_types import split_key
-from coord.common import clock
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -28,21 +24,6 @@ def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
     for (kind, key), found in ctx._run.history.outcomes.items():
         if kind is Kind.STEP:
             yield key, found.entry.outcome
-
-
-def record_model_call(ctx: BaseContext, call: dict[str, Any], requested_model: str) -> None:
-    """Report the fields of a coord.v1.ModelCall, and trace it. Without a `latency_ms`, the call is
-    taken to have begun with its step, or when the step's previous call ended."""
-    if (step := current_step()) is not None:
-        step.note_payment()
-        began_s, step.timed_from_s = step.timed_from_s, clock.now_s()
-        latency_ms = round((step.timed_from_s - began_s) * 1000)
-        call = {"step": split_key(step.slot.key)[0], "latency_ms": latency_ms, **call}
-    if not ctx._held.spending.add_call(call, in_step=ctx._is_in_step()):
-        warn_once(ctx, "calls", "too many model calls are unreported, so some are not recorded")
-    note_model_call(ctx._held, call, requested_model)
-    with suppress(TaskCancelledError):
-        ctx._tell()
 
 
 def records_inputs(ctx: BaseContext) -> bool:

@@ -4,7 +4,8 @@ Every journal write carries the running totals, so a recorded step is always pai
 report goes out a second after a charge, and before the task is suspended, released, failed or
 completed. It also goes out if the lease is lost. The cluster charges only the increase of the
 totals, so it does not matter how often they arrive. Model calls travel in the same reports, until
-one is acknowledged. They do not wait for the second to pass, because a crash would lose them."""
+one is acknowledged. They do not wait for the second to pass, because a crash would lose them.
+The start of a request does not wait at all."""
 
 from __future__ import annotations
 
@@ -59,7 +60,7 @@ class Reporter:
 
     def report_soon(self, held: HeldTask) -> None:
         """Report after a delay, together with whatever is charged until then."""
-        for is_due, delay_s in (_is_due, _DELAY_S), (_is_urgent, _CALL_DELAY_S):
+        for is_due, delay_s in (_is_due, _DELAY_S), (_is_urgent, _CALL_DELAY_S), (_has_start, 0):
             if is_due(held) and (key := (held.key, delay_s)) not in self._delayed:
                 later = self._report_later(held, is_due, delay_s)
                 self._delayed[key] = asyncio.create_task(later, context=self._context.copy())
@@ -108,6 +109,10 @@ class Reporter:
                     await self.report(held)
         finally:
             del self._delayed[held.key, delay_s]
+
+
+def _has_start(held: HeldTask) -> bool:
+    return held.spending.has_unsent_start and _is_due(held)
 
 
 def _is_urgent(held: HeldTask) -> bool:

@@ -275,7 +275,30 @@ class Charges(_message.Message):
     def __init__(self, new: _Optional[_Mapping[str, int]] = ..., replayed: _Optional[_Mapping[str, int]] = ..., calls: _Optional[_Iterable[_Union[ModelCall, _Mapping]]] = ...) -> None: ...
 
 class ModelCall(_message.Message):
-    __slots__ = ("number", "replayed", "step", "model", "provider", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd")
+    __slots__ = ("number", "replayed", "step", "model", "provider", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd", "kind", "request", "charges", "estimated_tokens")
+    class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        KIND_BILLED: _ClassVar[ModelCall.Kind]
+        KIND_REJECTED: _ClassVar[ModelCall.Kind]
+        KIND_UNKNOWN: _ClassVar[ModelCall.Kind]
+        KIND_STARTED: _ClassVar[ModelCall.Kind]
+        KIND_WITHDRAWN: _ClassVar[ModelCall.Kind]
+        KIND_CHARGE: _ClassVar[ModelCall.Kind]
+        KIND_ESTIMATE: _ClassVar[ModelCall.Kind]
+    KIND_BILLED: ModelCall.Kind
+    KIND_REJECTED: ModelCall.Kind
+    KIND_UNKNOWN: ModelCall.Kind
+    KIND_STARTED: ModelCall.Kind
+    KIND_WITHDRAWN: ModelCall.Kind
+    KIND_CHARGE: ModelCall.Kind
+    KIND_ESTIMATE: ModelCall.Kind
+    class ChargesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     REPLAYED_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
@@ -288,6 +311,10 @@ class ModelCall(_message.Message):
     REASONING_TOKENS_FIELD_NUMBER: _ClassVar[int]
     LATENCY_MS_FIELD_NUMBER: _ClassVar[int]
     NANO_USD_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_FIELD_NUMBER: _ClassVar[int]
+    CHARGES_FIELD_NUMBER: _ClassVar[int]
+    ESTIMATED_TOKENS_FIELD_NUMBER: _ClassVar[int]
     number: int
     replayed: bool
     step: str
@@ -300,7 +327,11 @@ class ModelCall(_message.Message):
     reasoning_tokens: int
     latency_ms: int
     nano_usd: int
-    def __init__(self, number: _Optional[int] = ..., replayed: bool = ..., step: _Optional[str] = ..., model: _Optional[str] = ..., provider: _Optional[str] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ...) -> None: ...
+    kind: ModelCall.Kind
+    request: int
+    charges: _containers.ScalarMap[str, int]
+    estimated_tokens: int
+    def __init__(self, number: _Optional[int] = ..., replayed: bool = ..., step: _Optional[str] = ..., model: _Optional[str] = ..., provider: _Optional[str] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ..., kind: _Optional[_Union[ModelCall.Kind, str]] = ..., request: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., estimated_tokens: _Optional[int] = ...) -> None: ...
 
 class ChargeRequest(_message.Message):
     __slots__ = ("header", "task_id", "fencing_token", "charges")

@@ -71,7 +71,7 @@ from coord.core.tasks.attempts.leases import (
     note_progress,
     settle_task,
 )
-from coord.core.tasks.attempts.model_calls import CALLS_LEVEL
+from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, REQUESTS_LEVEL
 from coord.core.tasks.attempts.spending import CHARGES_LEVEL, Charges
 from coord.core.tasks.commands.limits import charges_us, check_report, count_charges
 from coord.core.tasks.commands.shared import HOLDS
@@ -311,6 +311,7 @@ WRITE: Final = CommandSpec(
         compression_trim("items", "outcome"),
         Trim(INPUTS_LEVEL, legacy.without_inputs, optional=True),
         Trim(CALLS_LEVEL, legacy.without_calls, optional=True),
+        Trim(REQUESTS_LEVEL, legacy.without_requests, optional=True),
         Trim(_MARKS_LEVEL, legacy.without_marks, optional=True),
     ),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from coord.core.base.digests import mix_bytes, mix_plain
+from coord.core.tasks.attempts.model_calls import as_billed
 
 
 def write_digest(crc: int, command: Any) -> int:
@@ -33,3 +34,9 @@ def without_calls(command: Any) -> None:
     for item in command.items:
         if item.report is not None:
             item.report = item.report._replace(calls=())
+
+
+def without_requests(command: Any) -> None:
+    for item in command.items:
+        if item.report is not None:
+            item.report = item.report._replace(calls=as_billed(item.report.calls))

@@ -154,6 +154,11 @@ class Ending(NamedTuple):
     result: Result
     charges: Mapping[str, int] | None = None
 
+    def charge_for(self, name: str, cost: int) -> int:
+        """Return what the budget of a limit is charged, of which `cost` was reserved."""
+        charge = 0 if self.result is Result.RETURNED else cost
+        return charge if self.charges is None else self.charges.get(name, charge)
+
 
 def start(
     ctx: Context,
@@ -262,9 +267,7 @@ def end_use(
         tables.in_use[at] = left
     else:
         del tables.in_use[at]
-    charge = 0 if ending.result is Result.RETURNED else cost
-    if ending.charges is not None:
-        charge = ending.charges.get(at[1], charge)
+    charge = ending.charge_for(at[1], cost)
     if key is not None:
         keys.settle(ctx, tables, key, cost, user, charge, ending.result)
         return

@@ -31,7 +31,7 @@ class Recorder(Protocol):
         ...
 
     def models_called(self, task: Task, token: int, calls: list[ReportedCall]) -> None:
-        """A report with new model calls has taken the current revision."""
+        """These bookings have taken the current revision: see `attempts.booking`."""
         ...
 
     def task_finished(self, task: Task) -> None:

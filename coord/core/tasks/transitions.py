@@ -13,7 +13,7 @@ from coord.core.base.invariants import InvariantViolation
 from coord.core.base.request import EventKind, labels_of
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling import admission
-from coord.core.scheduling.admission import Ending, Holder, pins_of, tenants_of
+from coord.core.scheduling.admission import Holder, pins_of, tenants_of
 from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
@@ -21,6 +21,8 @@ from coord.core.scheduling.needs import Needs, with_costs, with_rejections
 from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.attempts import reservations
+from coord.core.tasks.attempts.model_calls import REQUESTS_LEVEL
+from coord.core.tasks.attempts.requests import settle_lease
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
 from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
@@ -183,12 +185,14 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
     lease = task.lease
     if lease is None:
         raise InvariantViolation("claimed task has a lease", task.serial)
+    if task.needs is not None or lease.uses or task.spending is not None:
+        # First, because the history expects the end of the lease to take the next revision.
+        settle = settle_lease if ctx.level >= REQUESTS_LEVEL else reservations.note_assumed
+        settle(ctx, tables, task, lease)
     if tables.recorder is not None:
         tables.recorder.lease_ended(task, lease)
     queue.claimed.remove(task.serial)
     tables.sessions.let_go(lease.session_id, TASK, task.serial)
-    if task.needs is not None or lease.uses:
-        reservations.note_assumed(ctx, tables, task, lease)
     if task.needs is not None:
         queue.keyed.leave(task.type, task.needs, task.serial, runs=True)
         _give_back(ctx, tables, queue, task, task.needs, lease)
@@ -228,7 +232,7 @@ def _give_back(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, needs: Needs, lease: Lease
 ) -> None:
     holder = Holder(task.serial, lease.session_id, task.labels)
-    ending = Ending(lease.result, reservations.final_charges(task, lease))
+    ending = reservations.ending_of(task, lease)
     if task.spending is not None:
         needs = with_costs(needs, reserved_limits(task))
     admission.end(ctx, tables.scheduling, queue.name, queue.ready, needs, holder, ending)
@@ -238,8 +242,7 @@ def _end_uses(
     ctx: Context, tables: TaskTables, task: Task, lease: Lease, uses: dict[UseKey, LimitUse]
 ) -> None:
     """Release the limits that a task has taken and still holds, without a reported result."""
-    paid = None if task.spending is None else dict.fromkeys(task.spending.names, 0)
-    ending = Ending(Result.LOST if lease.result is Result.LOST else Result.NONE, paid)
+    ending = reservations.ending_of_uses(task, lease)
     for (name, _), use in sorted(uses.items()):
         at = (task.queue[0], name)
         key = key_for(tables.scheduling, at, task)

@@ -135,6 +135,10 @@ def _call_in(m: pb.ModelCall) -> ReportedCall:
         m.reasoning_tokens,
         m.latency_ms,
         m.nano_usd if m.HasField("nano_usd") else None,
+        m.kind,
+        m.request,
+        tuple(sorted(m.charges.items())),
+        m.estimated_tokens,
     )
 
 

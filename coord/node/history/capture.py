@@ -15,7 +15,7 @@ from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
-from coord.core.tasks.attempts.model_calls import ReportedCall
+from coord.core.tasks.attempts.model_calls import TAKEN_BACK, ReportedCall
 from coord.core.tasks.causes import Cause, error_text
 from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.records import Lease, Task
@@ -28,7 +28,7 @@ from coord.node.history.ancestry import ancestry_of
 from coord.node.history.blocks import Completion, blocks_of, is_plain
 from coord.node.history.catalog import Gap, GapReason
 from coord.node.history.records import HELD, TASK, WORKFLOW, Calls, Head, Row, sealed
-from coord.node.history.terms import CALLS, label_terms, run_terms, term
+from coord.node.history.terms import CALLS, correction_term, label_terms, run_terms, term
 from coord.node.history.values import HeldValues
 
 MAX_QUEUED_BYTES: Final = 32 * 1024 * 1024
@@ -220,6 +220,8 @@ class Capture:
         ]
         if task.flow is not None:
             terms += workflows.terms_within(self._flows, task.flow.workflow)
+        if any(call.number == TAKEN_BACK for call in calls):
+            terms.append(correction_term(namespace, task.serial, token))
         key = ctx.revision, task.serial, namespace, queue
         head = Calls(*key, task.type, labels, token, ctx.wall_ms, ancestors[-1], calls)
         self._add(head, " ".join(terms), "", None)

@@ -7,8 +7,9 @@ from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.request import Labels
-from coord.core.tasks.attempts.model_calls import ReportedCall, amounts_of
+from coord.core.tasks.attempts.model_calls import ReportedCall, amounts_of, is_call
 from coord.core.tasks.records import task_id_of
+from coord.node.history.corrections import corrected
 from coord.node.history.records import TASK, WORKFLOW, Calls
 from coord.node.history.store import Store
 from coord.node.history.terms import label_terms, term
@@ -44,10 +45,10 @@ def find_calls(
             if _matches(report, wanted):
                 found.append(report)
             if (limit := limit - len(report.calls)) <= 0:
-                return found, report.revision
+                return corrected(store, found), report.revision
         if lowest and (left := left - _AT_ONCE) <= 0:  # erased reports are still in the index
-            return found, lowest
-    return found, 0
+            return corrected(store, found), lowest
+    return corrected(store, found), 0
 
 
 def add_up(
@@ -60,6 +61,8 @@ def add_up(
         start_ms = interval_ms and report.at_ms - report.at_ms % interval_ms
         for fields in report.calls:
             call = ReportedCall(*fields)
+            if not is_call(call):
+                continue
             group = groups.setdefault((call.model if by == "model" else key, start_ms), [])
             group.append((1, call.nano_usd is None, *amounts_of(call)))
     return {key: list(map(sum, zip(*rows, strict=True))) for key, rows in groups.items()}

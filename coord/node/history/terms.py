@@ -55,6 +55,11 @@ def label_terms(namespace: str, labels: Labels) -> list[str]:
     return [term(namespace, "label", key, value) for key, value in labels]
 
 
+def correction_term(namespace: str, serial: int, token: int) -> str:
+    """Return the term of the reports that take back bookings of a lease."""
+    return term(namespace, "corrects", serial, token)
+
+
 def folded(text: str) -> bytes:
     """Return text in the form in which errors are compared."""
     return text.casefold().encode(errors="replace")

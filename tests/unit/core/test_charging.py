@@ -17,7 +17,8 @@ from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.tenants import STRIDE, TASK, FairnessCharge
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.attempts.spending import MAX_NAMES, Charges
+from coord.core.tasks.attempts.model_calls import MAX_NAMES
+from coord.core.tasks.attempts.spending import Charges
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.limits import ChargeTask, TakeLimit
 from coord.core.tasks.commands.queues import SetQueue

@@ -1,19 +1,43 @@
-"""The model calls that workers report with their charges. The state only counts them, so that the
-run history gets each one once."""
+"""The model calls that workers report with their charges. The state counts them, so that each one
+is booked once, and keeps only those that have not ended."""
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.bounds import check_range, check_utf8_size
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.scheduling.needs import check_amounts
 
 CALLS_LEVEL: Final = 9
+REQUESTS_LEVEL: Final = 10
 MAX_CALLS: Final = 100  # in one report
 _MAX_NAME_BYTES: Final = 256
 _MAX_AMOUNT: Final = 10**15  # so that the sums of a page fit in 64 bits
+
+MAX_NAMES: Final = 32
+"""The number of different names that one task can charge."""
+
+PROVISIONAL: Final = 0
+"""The `number` of a booked call that a late report may still take back."""
+
+TAKEN_BACK: Final = -1
+"""The `number` of the copy with which the history cancels a provisional call."""
+
+
+class CallKind(IntEnum):
+    """See coord.v1.ModelCall.Kind."""
+
+    BILLED = 0
+    REJECTED = 1
+    UNKNOWN = 2
+    STARTED = 3
+    WITHDRAWN = 4
+    CHARGE = 5
+    ESTIMATE = 6
 
 
 class ReportedCall(NamedTuple):
@@ -31,6 +55,23 @@ class ReportedCall(NamedTuple):
     reasoning_tokens: int
     latency_ms: int
     nano_usd: int | None
+    kind: int = 0  # a CallKind
+    request: int = 0
+    charges: tuple[tuple[str, int], ...] = ()  # sorted by name
+    estimated_tokens: int = 0
+
+
+EMPTY_CALL: Final = ReportedCall(1, False, "", "", "", 0, 0, 0, 0, 0, 0, None)
+
+
+def is_call(call: ReportedCall) -> bool:
+    """Return whether a booked record counts as a call: the provider has billed it, or may have."""
+    return call.kind in (CallKind.BILLED, CallKind.UNKNOWN)
+
+
+def as_billed(calls: tuple[ReportedCall, ...]) -> tuple[ReportedCall, ...]:
+    """Return the calls as a build below `REQUESTS_LEVEL` reads them."""
+    return tuple([ReportedCall(*call[:12]) for call in calls])
 
 
 def amounts_of(call: ReportedCall) -> tuple[int, ...]:
@@ -49,5 +90,9 @@ def check_calls(calls: tuple[ReportedCall, ...]) -> Rejected | None:
             or check_utf8_size("charges.calls.model", call.model, _MAX_NAME_BYTES)
             or check_utf8_size("charges.calls.provider", call.provider, _MAX_NAME_BYTES)
             or check_range("charges.calls", max(amounts_of(call)), 0, _MAX_AMOUNT)
+            or check_range("charges.calls.kind", call.kind, 0, int(CallKind.WITHDRAWN))
+            or check_range("charges.calls.request", call.request, 0, _MAX_AMOUNT)
+            or check_range("charges.calls.estimated_tokens", call.estimated_tokens, 0, _MAX_AMOUNT)
+            or check_amounts("charges.calls.charges", call.charges, MAX_NAMES, least=0)
         )
     return refused

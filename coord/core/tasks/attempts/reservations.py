@@ -11,7 +11,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.scheduling.admission import tenants_of
+from coord.core.scheduling.admission import Ending, tenants_of
 from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.breakers import Result
@@ -89,6 +89,17 @@ def final_charges(task: Task, lease: Lease) -> Mapping[str, int] | None:
     if task.spending is None:
         return lease.charges
     return {**dict.fromkeys(task.spending.names, 0), **(lease.charges or {})}
+
+
+def ending_of(task: Task, lease: Lease) -> Ending:
+    """Return how a lease ends for the limits that its task was submitted with."""
+    return Ending(lease.result, final_charges(task, lease))
+
+
+def ending_of_uses(task: Task, lease: Lease) -> Ending:
+    """Return how it ends for those that the task has taken and still holds."""
+    paid = None if task.spending is None else dict.fromkeys(task.spending.names, 0)
+    return Ending(Result.LOST if lease.result is Result.LOST else Result.NONE, paid)
 
 
 def waive_estimates(ctx: Context, task: Task, lease: Lease) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import field
 from typing import Final
 
@@ -11,9 +12,6 @@ from coord.core.base.table import GivenRow, Row
 from coord.core.tasks.attempts.model_calls import ReportedCall
 
 CHARGES_LEVEL: Final = 8
-
-MAX_NAMES: Final = 32
-"""The number of different names that one task can charge."""
 
 _MAX_LEASES: Final = 8
 _MAX_ATTEMPTS: Final = 8
@@ -36,6 +34,29 @@ def _first_attempt() -> dict[int, Amounts]:
     return {0: {}}
 
 
+class OpenRequest(NamedTuple):
+    """A model request whose end has not been reported. `call` is its start while the lease lasts,
+    and then the unknown call that was booked for it at `booked_wall_ms`."""
+
+    call: ReportedCall
+    names_budgets: bool  # False if the cluster has chosen the budgets in `call.charges`
+    booked_wall_ms: int = 0
+    guesses: tuple[tuple[str, int], ...] = ()  # the `charges` of its start, once it is booked
+
+
+@dataclass(slots=True)
+class Requests:
+    """The model requests under one lease: see `coord.core.tasks.attempts.requests`."""
+
+    open: dict[int, OpenRequest] = field(default_factory=dict)  # by `request`
+    was_served: bool = False  # a request has ended, and was not rejected
+    has_booked_estimates: bool = False  # the `assumed` ones; older feature levels booked none
+    # ---- names of budgets
+    billed: set[str] = field(default_factory=set)  # that billed calls have charged
+    released: set[str] = field(default_factory=set)  # of rejected requests
+    estimated: set[str] = field(default_factory=set)  # whose estimate an unknown request has taken
+
+
 @dataclass(slots=True)
 class LeaseSpending:
     """The charges under one lease."""
@@ -50,6 +71,7 @@ class LeaseSpending:
     # ---- the highest numbers of its model calls
     calls: int = 0
     replayed_calls: int = 0
+    requests: Requests | None = None
 
 
 @dataclass(slots=True)
@@ -66,6 +88,8 @@ class Spending:
     # The costs that the task was submitted with, while its needs hold lower ones.
     estimates: tuple[tuple[str, int], ...] = ()
     replayed_calls: int = 0  # the highest number of such a model call in the present attempt
+    # The last lease with whose end the estimates were settled, once a lease has had `requests`.
+    settled: int = 0
 
     def lease(self, token: int) -> LeaseSpending:
         """Return the record of a lease, and create it if necessary."""
@@ -106,11 +130,17 @@ class Spending:
 
 def spending_size(spending: Spending) -> int:
     """Return the size in memory: see `coord.core.base.sizes`."""
-    parts = [spending.names, spending.uncounted, *spending.attempts.values()]
+    parts: list[Iterable[str]] = [spending.names, spending.uncounted, *spending.attempts.values()]
+    records = 1 + len(spending.leases)
     for lease in spending.leases.values():
         parts += [lease.new, lease.drawn, lease.assumed]
+        if (requests := lease.requests) is not None:
+            records += 1 + len(requests.open)
+            parts += [requests.billed, requests.released, requests.estimated]
+            for call, _, _, guesses in requests.open.values():
+                parts += [(call.step, call.model, call.provider), dict(call.charges + guesses)]
     names = sum([ITEM_BYTES + len(name) for part in parts for name in part])
-    return names + _PART_BYTES * (1 + len(spending.leases))
+    return names + _PART_BYTES * records
 
 
 def spending_row(spending: Spending) -> Row:
@@ -123,6 +153,8 @@ def spending_row(spending: Spending) -> Row:
         spending.horizon,
         spending.estimates,
     )
+    if spending.settled:
+        return (*row, spending.replayed_calls, spending.settled)
     return (*row, spending.replayed_calls) if spending.replayed_calls else row
 
 
@@ -136,19 +168,42 @@ def spending_in(row: GivenRow) -> Spending:
         {token: dict(totals) for token, totals in attempts},
         horizon,
         _pairs(dict(estimates)),
-        row[6] if len(row) > 6 else 0,
+        *row[6:],
     )
 
 
 def _lease_row(one: LeaseSpending) -> Row:
     ended = (_pairs(one.assumed), one.assumed_tokens, one.ended_wall_ms)
     row = (_pairs(one.new), _pairs(one.drawn), one.tokens, *ended)
+    if one.requests is not None:
+        return (*row, one.calls, one.replayed_calls, _requests_row(one.requests))
     return (*row, one.calls, one.replayed_calls) if one.calls or one.replayed_calls else row
 
 
 def _lease_in(row: GivenRow) -> LeaseSpending:
-    new, drawn, tokens, assumed, *ended = row
-    return LeaseSpending(dict(new), dict(drawn), tokens, dict(assumed), *ended)
+    new, drawn, tokens, assumed, *ended = row[:8]
+    lease = LeaseSpending(dict(new), dict(drawn), tokens, dict(assumed), *ended)
+    if len(row) > 8:
+        lease.requests = _requests_in(row[8])
+    return lease
+
+
+def _requests_row(one: Requests) -> Row:
+    opened = tuple([(tuple(call), *rest) for _, (call, *rest) in sorted(one.open.items())])
+    names = [tuple(sorted(part)) for part in (one.billed, one.released, one.estimated)]
+    return (opened, one.was_served, one.has_booked_estimates, *names)
+
+
+def _requests_in(row: GivenRow) -> Requests:
+    opened, was_served, has_booked, billed, released, estimated = row
+    requests = Requests({}, was_served, has_booked, set(billed), set(released), set(estimated))
+    for fields, names_budgets, wall_ms, guesses in opened:
+        call = ReportedCall(*fields)
+        call = call._replace(charges=_pairs(dict(call.charges)))
+        requests.open[call.request] = OpenRequest(
+            call, names_budgets, wall_ms, _pairs(dict(guesses))
+        )
+    return requests
 
 
 def _pairs(amounts: Amounts) -> tuple[tuple[str, int], ...]:

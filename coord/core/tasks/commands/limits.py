@@ -29,22 +29,29 @@ from coord.core.scheduling.errors import limit_not_found
 from coord.core.scheduling.limits import limits
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import is_beyond, obstacles_of, subject_of
-from coord.core.scheduling.limits.limits import Limit, Moment
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import MAX_AMOUNT, check_amounts
 from coord.core.scheduling.queries import moment
 from coord.core.scheduling.state import SchedulingTables
-from coord.core.scheduling.tenants import FairnessCharge
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.accounting import grow_task
+from coord.core.tasks.attempts.accounts import Accounts, has_budget
+from coord.core.tasks.attempts.booking import Booking, book, other_charges
 from coord.core.tasks.attempts.leases import ItemOutcome, check_holder, held_under, not_held
-from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, check_calls
-from coord.core.tasks.attempts.reservations import TOKENS, key_for, reserved_limits, spending_of
-from coord.core.tasks.attempts.spending import (
+from coord.core.tasks.attempts.model_calls import (
+    CALLS_LEVEL,
     MAX_NAMES,
+    REQUESTS_LEVEL,
+    CallKind,
+    as_billed,
+    check_calls,
+)
+from coord.core.tasks.attempts.requests import count_requests
+from coord.core.tasks.attempts.reservations import key_for
+from coord.core.tasks.attempts.spending import (
     Amounts,
     Charges,
-    LeaseSpending,
     spending_size,
 )
 from coord.core.tasks.commands.shared import (
@@ -59,8 +66,6 @@ from coord.core.tasks.errors import beyond_limit, task_not_found
 from coord.core.tasks.lifecycle.inheriting import note_slot_taken
 from coord.core.tasks.records import LimitUse, Task, serial_of
 from coord.core.tasks.tables import TaskTables
-
-_OF_ONE_WORKFLOW: Final = "workflow:"  # the start of the labels that key the budgets of workflows
 
 
 @dataclass(slots=True)
@@ -209,6 +214,10 @@ def _return(ctx: Context, tables: TaskTables, command: ReturnLimit) -> Rejected 
     ending, name = Ending(Result(command.result), charges), ctx.name(command.name)
     key = key_for(tables.scheduling, name, task)
     admission.end_use(ctx, tables.scheduling, name, key, use.cost, use.since, ending)
+    if ctx.level >= REQUESTS_LEVEL and has_budget(tables, task, command.name):
+        kind = CallKind.ESTIMATE if charges is None else CallKind.CHARGE
+        amounts = {command.name: ending.charge_for(command.name, use.cost)}
+        book(ctx, tables, task, task.token, other_charges(kind, amounts, ctx.wall_ms))
     return Done(ctx.revision)
 
 
@@ -258,7 +267,8 @@ def charges_us(charges: Charges | None) -> int:
     """Return the time that it takes to count a report of charges."""
     if charges is None:
         return 0
-    return (1 + len(charges.new) + len(charges.replayed) + len(charges.calls)) * ITEM_US
+    calls = sum([1 + len(call.charges) for call in charges.calls])
+    return (1 + len(charges.new) + len(charges.replayed) + calls) * ITEM_US
 
 
 def _charge(ctx: Context, tables: TaskTables, command: ChargeTask) -> Rejected | Charged:
@@ -278,9 +288,9 @@ def count_charges(
         return refused
     task = tables.tasks.edit(task.serial)
     size = 0 if task.spending is None else spending_size(task.spending)
-    spending = spending_of(task)
-    lease, replayed = spending.lease(token), spending.replayed_in(token)
-    is_late = task.lease is None or token != task.token
+    accounts = Accounts(ctx, tables, task, token)
+    spending, lease = accounts.spending, accounts.lease
+    replayed, charged = spending.replayed_in(token), Amounts()
     new_totals, replayed_totals = dict(charges.new), dict(charges.replayed)
     uncounted = []
     for name in sorted(new_totals | replayed_totals):
@@ -290,16 +300,20 @@ def count_charges(
                 continue
             spending.names.append(name)
         amount = _raise_to(lease.new, name, new_totals) + _raise_to(replayed, name, replayed_totals)
-        to_budget = _charge_budget(ctx, tables, task, lease, name, amount, is_late=is_late)
-        to_tenant = name == TOKENS and _charge_tenant(tables, task, lease, amount, is_late=is_late)
-        if not (to_budget or to_tenant):
+        if accounts.may_charge(name):
+            accounts.charge(name, amount, draws=True)
+            charged[name] = amount
+        if not accounts.charge_tenant(name, amount) and name not in charged:
             uncounted.append(name)
             spending.uncounted[name] = min(spending.uncounted.get(name, 0) + amount, MAX_AMOUNT)
-    calls = spending.count_calls(token, charges.calls) if charges.calls else None
+    calls = spending.count_calls(token, charges.calls) if charges.calls else []
+    if ctx.level >= REQUESTS_LEVEL:
+        count_requests(accounts, calls, charged)
+    else:
+        accounts.bookings += [Booking(call, ctx.wall_ms) for call in calls]
     grow_task(tables, task, spending_size(spending) - size)
     ctx.next_revision()
-    if calls and tables.recorder is not None:
-        tables.recorder.models_called(task, token, calls)
+    book(ctx, tables, task, token, accounts.bookings)
     return Charged(tuple(uncounted))
 
 
@@ -327,59 +341,12 @@ def _raise_to(counted: Amounts, name: str, reported: Amounts) -> int:
     return more
 
 
-def _charge_budget(
-    ctx: Context,
-    tables: TaskTables,
-    task: Task,
-    lease: LeaseSpending,
-    name: str,
-    amount: int,
-    *,
-    is_late: bool,
-) -> bool:
-    """Charge the budget of this name. Return whether the task has one that its worker may use."""
-    at = (task.queue[0], name)
-    limit, reserved = tables.scheduling.limits.get(at), dict(reserved_limits(task)).get(name, 0)
-    if limit is None or limit.budget is None or (not reserved and _is_foreign(limit, task)):
-        return False
-    if not reserved and ctx.caller is not None and not ctx.caller.may(Verb.USE, Thing.LIMIT, at):
-        return False
-    assumed, period_ms = lease.assumed.pop(name, 0), limit.budget.period_ms
-    if not period_ms or lease.ended_wall_ms // period_ms == ctx.wall_ms // period_ms:
-        amount -= assumed
-    drawn = 0 if is_late else max(0, min(amount, reserved - 1))  # 1 stays: the limit is in use
-    if drawn:
-        lease.drawn[name] = lease.drawn.get(name, 0) + drawn
-    if amount:
-        key = key_for(tables.scheduling, at, task)
-        admission.spend(ctx, tables.scheduling, at, key, amount, drawn)
-    return True
-
-
-def _is_foreign(limit: Limit, task: Task) -> bool:
-    """Return whether a limit is the budget of a workflow that the task is not a part of."""
-    return limit.by.startswith(_OF_ONE_WORKFLOW) and limit.by not in dict(task.labels)
-
-
-def _charge_tenant(
-    tables: TaskTables, task: Task, lease: LeaseSpending, amount: int, *, is_late: bool
-) -> bool:
-    """Charge the task's tenant. Return whether its queue charges tenants by tokens."""
-    queue = tables.queues[task.queue]
-    if queue.fairness_charge != FairnessCharge.TOKENS:
-        return False
-    lease.tokens = min(lease.tokens + amount, MAX_AMOUNT)
-    tenant = "" if task.needs is None else task.needs.fairness_key
-    has_account = tenant or (queue.name, tenant) in tables.scheduling.accounts
-    if is_late and has_account and (amount or lease.assumed_tokens):
-        admission.tenants_of(tables.scheduling, queue.name, queue.ready)
-        queue.ready.correct(tenant, lease.assumed_tokens, amount)
-        lease.assumed_tokens = 0
-    return True
-
-
 def _without_calls(command: ChargeTask) -> None:
     command.totals = Charges(command.totals.new, command.totals.replayed)
+
+
+def _without_requests(command: ChargeTask) -> None:
+    command.totals = command.totals._replace(calls=as_billed(command.totals.calls))
 
 
 CHARGE: Final = CommandSpec(
@@ -389,7 +356,10 @@ CHARGE: Final = CommandSpec(
     validate=_validate_charge,
     settle=settle_named,
     cost=_charge_cost,
-    trims=(Trim(CALLS_LEVEL, _without_calls, optional=True),),
+    trims=(
+        Trim(CALLS_LEVEL, _without_calls, optional=True),
+        Trim(REQUESTS_LEVEL, _without_requests, optional=True),
+    ),
 )
 
 COMMANDS: Final[tuple[CommandSpec, ...]] = (TAKE_LIMIT, RETURN_LIMIT, CHARGE)

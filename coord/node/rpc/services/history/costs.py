@@ -14,7 +14,7 @@ from coord.core.base.names import end_of
 from coord.core.base.request import labels_of
 from coord.core.cluster.state import CALLS_SINCE
 from coord.core.state import State
-from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, ReportedCall
+from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, ReportedCall, is_call
 from coord.core.tasks.records import serial_of, task_id_of
 from coord.node.history.costs import BY_LABEL, GROUPINGS, CostFilter, add_up, find_calls
 from coord.node.history.history import History
@@ -109,9 +109,10 @@ def _page(request: pb.GetCostRequest, wanted: CostFilter, store: Store) -> pb.Ge
     response = pb.GetCostResponse(next_before_revision=before)
     if request.list_calls:
         for report in reports:
-            for fields in reversed(report.calls):
+            calls = [ReportedCall(*fields) for fields in reversed(report.calls)]
+            for call in filter(is_call, calls):
                 response.calls.add(
-                    call=ReportedCall(*fields)._asdict(),
+                    call={**call._asdict(), "charges": dict(call.charges)},
                     task_id=task_id_of(report.serial),
                     fencing_token=report.token,
                     unix_ms=report.at_ms,
