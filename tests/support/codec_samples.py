@@ -1463,7 +1463,9 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]
     priced = ReportedCall(1, True, "ask#0", "model", "maker", 2, 3, 4, 5, 6, 7, 8)
     calls = priced, priced._replace(nano_usd=0), priced._replace(nano_usd=None)
-    charges = scheduling_pb2.Charges(calls=[one._asdict() for one in calls])
+    calls += (priced._replace(kind=3, request=9, charges=(("a", 1),), estimated_tokens=10),)
+    fields = [{**one._asdict(), "charges": dict(one.charges)} for one in calls]
+    charges = scheduling_pb2.Charges(calls=fields)
     charge = scheduling_pb2.ChargeRequest(
         header=HEADER, task_id="t1", fencing_token=2, charges=charges
     )
