@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import shlex
+import sys
 import time
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Annotated, Any
 
 import typer
@@ -15,6 +16,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.bulk_actions import Yes, confirm
 from coord.client import (
     Breaker,
     Client,
@@ -171,11 +173,29 @@ async def set_limit(
             show_default="the whole limit",
         ),
     ] = None,
+    amount: Annotated[
+        int | None,
+        whole(
+            "--amount",
+            low=1,
+            high=AMOUNT,
+            help="Change only the amount of an existing budget, and keep all other settings.",
+            show_default=False,
+        ),
+    ] = None,
+    yes: Yes = False,
 ) -> None:
     """Create a limit, or replace all of its settings.
 
     Settings that you omit are removed. Current usage and spending are kept, and running tasks are
-    not affected."""
+    not affected. Changing a budget's --per or --by resets its spending, so on a terminal the
+    command asks first."""
+    if amount is not None:
+        if key is not None or budget is not None or any((slots, per_time, burst, per, breaker, by)):
+            why = "to change other settings, or the amount of one key, use --budget"
+            raise CommandError(f"--amount cannot be combined with other settings: {why}", USAGE)
+        await _set_amount(cli, name, amount)
+        return
     if key is not None:
         if budget is None or any((slots, per_time, burst, per, breaker, by)):
             why = "all other settings belong to the whole limit"
@@ -188,15 +208,17 @@ async def set_limit(
         raise CommandError("specify what to limit: --slots, --rate, --budget or --breaker", USAGE)
     if (burst and not per_time) or (per and budget is None):
         raise CommandError("--burst requires --rate, and --per requires --budget", USAGE)
-    budget_ms = period_ms(per, "--per") if per else 0
+    wanted_budget = LimitBudget(budget, period_ms(per, "--per") if per else 0) if budget else None
     wanted_rate = rate(per_time, burst) if per_time else None
     async with cli.client() as client:
         before = await _existing(client, name)
+        if before is not None and not yes and sys.stdin is not None and sys.stdin.isatty():
+            _confirm_reset(cli, before, wanted_budget, by)
         await client.limits.set(
             name,
             slots=slots,
             rate=wanted_rate,
-            budget=LimitBudget(budget, budget_ms) if budget else None,
+            budget=wanted_budget,
             breaker=Breaker(breaker, min_calls, open_ms, window_ms) if breaker else None,
             by=by,
         )
@@ -204,6 +226,35 @@ async def set_limit(
     if before is not None:
         _warn_of_losses(before, after)
     show(cli, after)
+
+
+async def _set_amount(cli: Remote, name: str, amount: int) -> None:
+    async with cli.client() as client:
+        limit = await client.limits.get(name)
+        if limit.budget is None:
+            raise CommandError(f"limit {name!r} has no budget; create one with --budget")
+        budget = replace(limit.budget, amount=amount)
+        await client.limits.set(name, budget=budget, breaker=limit.breaker, by=limit.by)
+        show(cli, await client.limits.get(name))
+
+
+def _confirm_reset(cli: Remote, before: LimitInfo, budget: LimitBudget | None, by: str) -> None:
+    """Ask before a change that discards what a budget has spent."""
+    old = before.budget
+    if old is None or (budget is not None and (before.by, old.period_ms) == (by, budget.period_ms)):
+        return
+    note(f"limit {before.name!r} has {_describe(old, before.by)}")
+    note(f"it would have {_describe(budget, by)}, and its spending would be discarded")
+    note("to change only the amount, use --amount instead of --budget")
+    confirm(cli, "Replace the limit")
+
+
+def _describe(budget: LimitBudget | None, by: str) -> str:
+    if budget is None:
+        return "no budget"
+    period = f"per {period_text(budget.period_ms)}" if budget.period_ms else "that never resets"
+    scope = f"for each value of {by!r}" if by else "shared by all tasks"
+    return f"a budget of {budget.amount:,} {period}, {scope}"
 
 
 async def _existing(client: Client, name: str) -> LimitInfo | None:

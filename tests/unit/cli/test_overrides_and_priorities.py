@@ -1,8 +1,21 @@
 """The commands that change one key's budget or a task's priority."""
 
+import os
+import sys
+from dataclasses import replace
+
 import pytest
 
-from coord.client import Budget, BulkAction, BulkPlan, LimitInfo, LimitKey, TaskFilter, TaskState
+from coord.client import (
+    Breaker,
+    Budget,
+    BulkAction,
+    BulkPlan,
+    LimitInfo,
+    LimitKey,
+    TaskFilter,
+    TaskState,
+)
 from tests.support.cli import Cli
 
 
@@ -46,6 +59,9 @@ def test_a_command_reaches_the_client(cli, line, arguments, options, shown):
         "limit set usd --key a",
         "limit set usd --key a --budget 1 --per 1d",
         "limit set usd --budget 0",
+        "limit set usd --amount 0",
+        "limit set usd --amount 1 --per 1d",
+        "limit set usd --amount 1 --key a",
         "task priority t1 high",
         "task priority t1 -2147483649",
         "task bulk priority 1",
@@ -64,3 +80,47 @@ def test_setting_a_limit_again_reports_what_is_lost(cli):
     warnings = cli("limit", "set", "usd", "--budget", "5").err
     assert "--by was not repeated" in warnings
     assert "spending starts again" in warnings
+
+
+BREAKER = Breaker(500, 10, 30_000)
+DAILY = LimitInfo("usd", None, 0, None, Budget(5, 86_400_000), 0, BREAKER, "", 0, 0, "tenant")
+
+
+def settings_sent(cli):
+    return [options for name, _, options in cli.client.calls if name == "limits.set"]
+
+
+def test_the_amount_changes_alone(cli):
+    cli.client.replies |= {"limits.set": None, "limits.get": DAILY}
+    assert cli("limit", "set", "usd", "--amount", "9").code == 0
+    wanted = {"budget": Budget(9, 86_400_000), "breaker": DAILY.breaker, "by": "tenant"}
+    assert settings_sent(cli) == [wanted]
+
+
+def test_only_a_budget_has_an_amount(cli):
+    cli.client.replies |= {"limits.get": replace(DAILY, budget=None, slots=1)}
+    assert "has no budget" in cli("limit", "set", "usd", "--amount", "9").err
+
+
+@pytest.mark.parametrize(
+    ("options", "typed", "is_asked", "is_set"),
+    [
+        ("--budget 9", "n", True, False),
+        ("--budget 9 --per 1d", "", True, False),
+        ("--slots 1", "n", True, False),
+        ("--budget 9", "y", True, True),
+        ("--budget 9 --yes", "n", False, True),
+        ("--budget 9 --per 1d --by tenant", "n", False, True),
+    ],
+)
+def test_a_terminal_is_asked_before_spending_is_discarded(
+    cli, monkeypatch, options, typed, is_asked, is_set
+):
+    cli.client.replies |= {"limits.set": None, "limits.get": DAILY}
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "wb", 0) as keys, open(terminal) as stdin:
+        keys.write(f"{typed}\n".encode())
+        monkeypatch.setattr(sys, "stdin", stdin)
+        result = cli("limit", "set", "usd", *options.split())
+    assert ("--amount" in result.err, bool(settings_sent(cli))) == (is_asked, is_set)
+    assert (result.code == 0) == is_set
