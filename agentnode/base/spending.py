@@ -44,6 +44,7 @@ class Spending:
         self.version = self.reported = 0
         self.closed = False  # the task is suspended, so its handler is only unwinding
         self.warned: set[str] = set()
+        self.checked: set[str] = set()  # names of which the cluster has said whether they count
         self._claim = claim
         self._lock = threading.RLock()
         self._new: dict[str, int] = {}

@@ -11,13 +11,13 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
-from agentnode.base.model_calls import CALLS_AT_ONCE
+from agentnode.base.model_calls import CALLS_AT_ONCE, STARTED, Call
 from agentnode.base.ports import (
     Charges,
     ChargesApi,
@@ -60,7 +60,8 @@ class Reporter:
 
     def report_soon(self, held: HeldTask) -> None:
         """Report after a delay, together with whatever is charged until then."""
-        for is_due, delay_s in (_is_due, _DELAY_S), (_is_urgent, _CALL_DELAY_S), (_has_start, 0):
+        delays = (_is_due, _DELAY_S), (_is_urgent, _CALL_DELAY_S)
+        for is_due, delay_s in [(_has_start, 0.0)] if _has_start(held) else delays:
             if is_due(held) and (key := (held.key, delay_s)) not in self._delayed:
                 later = self._report_later(held, is_due, delay_s)
                 self._delayed[key] = asyncio.create_task(later, context=self._context.copy())
@@ -81,6 +82,7 @@ class Reporter:
             try:
                 for name in await self._api.charge(held.claim, totals):
                     warn_uncounted(held, name)
+                spending.checked.update(totals.new, totals.replayed, *map(_names_in, totals.calls))
                 break
             except CoordError as error:
                 is_late = clock.now_s() > max(began_s, held.lease_expires) + _LATE_S
@@ -109,6 +111,10 @@ class Reporter:
                     await self.report(held)
         finally:
             del self._delayed[held.key, delay_s]
+
+
+def _names_in(call: Call) -> Iterable[str]:
+    return call["charges"] if call.get("kind") == STARTED else ()
 
 
 def _has_start(held: HeldTask) -> bool:
@@ -147,20 +153,24 @@ class _Reporting:
     ) -> Coroutine[Any, Any, Sequence[JournalResult]]:
         held = self._reporter.held(task)
         if held is not None and _is_due(held):
-            report = held.spending.report()
+            version, report = held.spending.version, held.spending.report()
             items = [items[0]._replace(charges=report), *items[1:]]
             if report.calls:
-                return self._write_with_calls(held, items, report)
+                return self._write_with_calls(held, items, report, version)
         return self._services.journal.write(task, items)
 
     async def _write_with_calls(
-        self, held: HeldTask, items: Sequence[JournalWrite], report: Charges
+        self, held: HeldTask, items: Sequence[JournalWrite], report: Charges, version: int
     ) -> Sequence[JournalResult]:
         if len(report.calls) == CALLS_AT_ONCE:  # a replay of the step would not report the rest
             await self._reporter.report(held)
         results = await self._services.journal.write(held.claim, items)
         if results[0].error is None:
-            held.spending.acknowledge(report)
+            spending = held.spending
+            spending.acknowledge(report)
+            # Only the answer to a separate report says which names count nowhere.
+            if spending.checked.issuperset([*report.new, *report.replayed]):
+                spending.reported = max(spending.reported, version)
         return results
 
     async def suspend(

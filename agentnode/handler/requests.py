@@ -72,8 +72,9 @@ class ModelRequest:
         self._began_s, self._ending = clock.now_s(), threading.Lock()
         guesses = start["charges"]
         for name in guesses.keys() & origin.blocks.keys():
-            if origin.blocks[name].requests - origin.blocks[name].rejections == 1:
-                guesses[name] = origin.blocks[name].cost
+            block = origin.blocks[name]
+            if block.cost > 1 and block.requests - block.rejections == 1:  # 1 is only the default
+                guesses[name] = block.cost
         self._start = {**start, "request": origin.spending.new_request()}
         if origin.spending.follows_requests:
             origin.report({**self._start, "kind": STARTED}, in_step=True)

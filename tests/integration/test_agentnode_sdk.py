@@ -131,6 +131,18 @@ def spend(ctx: TaskContext, limit: str) -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
 
+@agent.task(process=True, retry=Retry(1))
+def die_in_request(ctx: TaskContext) -> None:
+    from agentnode.handler.requests import begin_request
+
+    for _ in range(120):
+        begin_request(ctx, estimate={"model": 30}).billed({"input_tokens": 7}, {"model": 7})
+    begin_request(ctx, estimate={"model": 30}).rejected()
+    begin_request(ctx, estimate={"model": 30})
+    ctx.flush()
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
 @agent.task()
 async def wait(ctx: Context) -> None:
     ctx.report_progress(0.5)
@@ -198,12 +210,26 @@ async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
 ) -> None:
     async with app.agent.connect(served.address) as client:
         await client.limits.set("usd", budget=Budget(1_000))
+        handle = await app.spend.submit("usd")
         with pytest.raises(TaskFailedError, match="SIGKILL"):
-            await (await app.spend.submit("usd")).result()
+            await handle.result()
         assert await client.kv.get("usd") is not None
         assert (await client.limits.get("usd")).spent == 111
-        total = (await client.history.cost()).total
+        total = (await client.history.cost(run_id=handle.task_id)).total
         assert (total.calls, total.unpriced_calls, total.usd) == (151, 1, 0.375)
+
+
+@pytest.mark.slow
+@pytest.mark.asyncio(loop_scope="module")
+async def test_the_open_request_of_a_dead_process_is_unknown(served: Served, app: Any) -> None:
+    async with app.agent.connect(served.address) as client:
+        await client.limits.set("model", budget=Budget(10_000))
+        handle = await app.die_in_request.submit()
+        with pytest.raises(TaskFailedError, match="SIGKILL"):
+            await handle.result()
+        assert (await client.limits.get("model")).spent == 120 * 7 + 30
+        total = (await client.history.cost(run_id=handle.task_id)).total
+        assert (total.calls, total.input_tokens) == (121, 120 * 7)
 
 
 @pytest.mark.slow

@@ -43,6 +43,11 @@ class Accounts:
         may_use = caller is None or caller.may(Verb.USE, Thing.LIMIT, at)
         return may_use and not _is_foreign(limit, task)
 
+    def is_tenants(self, name: str) -> bool:
+        """Return whether the task's queue charges tenants by this name."""
+        charged_by = self.tables.queues[self.task.queue].fairness_charge
+        return name == TOKENS and charged_by == FairnessCharge.TOKENS
+
     def charge(self, name: str, amount: int, *, draws: bool = False) -> None:
         """Charge a budget, in place of the estimate that it was charged when the lease ended.
         With `draws`, the amount comes out of what a running task has reserved."""
@@ -64,11 +69,10 @@ class Accounts:
             self._spend(name, -amount, 0)
 
     def charge_tenant(self, name: str, amount: int) -> bool:
-        """Charge the task's tenant, or refund a negative amount. Return whether its queue charges
-        tenants by this name."""
+        """Charge the task's tenant, or refund a negative amount. Return `is_tenants(name)`."""
         task, lease, scheduling = self.task, self.lease, self.tables.scheduling
         queue = self.tables.queues[task.queue]
-        if name != TOKENS or queue.fairness_charge != FairnessCharge.TOKENS:
+        if not self.is_tenants(name):
             return False
         lease.tokens = max(0, min(lease.tokens + amount, MAX_AMOUNT))
         tenant = "" if task.needs is None else task.needs.fairness_key

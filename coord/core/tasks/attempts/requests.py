@@ -150,9 +150,10 @@ def _estimate(accounts: Accounts, requests: Requests, opened: OpenRequest) -> Am
     for name, guess in opened.call.charges:
         if not has_budget(accounts.tables, accounts.task, name):
             continue
-        takes_declared = name in declared and name not in requests.estimated
-        amounts[name] = declared[name] if takes_declared else guess
-        if takes_declared:
+        amounts[name] = guess
+        if name in declared and name not in requests.estimated:
+            # A cost of 1 only says that the task uses the budget, as each task of a workflow does.
+            amounts[name] = declared[name] if declared[name] > 1 else max(1, guess)
             requests.estimated.add(name)
         if opened.names_budgets and name not in names and len(names) < MAX_NAMES:
             names.append(name)

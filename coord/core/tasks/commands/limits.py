@@ -309,6 +309,13 @@ def count_charges(
     calls = spending.count_calls(token, charges.calls) if charges.calls else []
     if ctx.level >= REQUESTS_LEVEL:
         count_requests(accounts, calls, charged)
+        starts = [call for call in charges.calls if call.kind == CallKind.STARTED]
+        named = {name for call in starts for name, _ in call.charges}.difference(uncounted)
+        uncounted += [
+            name
+            for name in sorted(named)[:MAX_NAMES]
+            if not (accounts.may_charge(name) or accounts.is_tenants(name))
+        ]
     else:
         accounts.bookings += [Booking(call, ctx.wall_ms) for call in calls]
     grow_task(tables, task, spending_size(spending) - size)
