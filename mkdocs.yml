@@ -111,6 +111,7 @@ nav:
           - reference/task-types.md
           - reference/embedded.md
           - reference/model-calls.md
+          - reference/cost-totals.md
           - reference/frameworks.md
           - reference/chat.md
           - reference/testing.md

@@ -57,7 +57,7 @@ from coord.client.cluster_types import (
 )
 from coord.client.deployment_types import AppVersion, Deployment, UpgradeResult
 from coord.client.family_types import Child, Parent, Relatives
-from coord.client.history.costs import Cost, CostReport, ModelCall
+from coord.client.history.costs import ChargeTotal, Cost, CostReport, ModelCall
 from coord.client.history.types import (
     HistoryGap,
     HistoryStatus,
@@ -224,6 +224,7 @@ __all__ = [
     "BulkProgress",
     "BusyError",
     "CallerIdentity",
+    "ChargeTotal",
     "Charges",
     "Child",
     "ClaimedTask",

@@ -21,6 +21,7 @@ from coord.core.cache.domain import CACHE
 from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
+from coord.core.costs.domain import COSTS
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
 from coord.core.erasure.commands import ERASURE
@@ -69,6 +70,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     BLOBS,
     FENCES,
     HISTORY,
+    COSTS,
     EXTENSIONS,
     RESERVES,
     MAILBOXES,  # last: see its module

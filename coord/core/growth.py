@@ -19,7 +19,7 @@ from coord.core.journal.queries import journal_of
 from coord.core.state import State
 
 _RECORD_BYTES: Final = 400  # indexes, timers and the charge itself
-_NOT_CHARGED: Final = ("audit",)  # it has a fixed size, and users cannot shrink it
+_NOT_CHARGED: Final = ("audit", "cost_totals")  # they are bounded, and users cannot shrink them
 
 
 class _Charge(NamedTuple):

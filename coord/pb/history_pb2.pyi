@@ -210,7 +210,7 @@ class RecordedResults(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[_workflow_pb2.NodeResult, _Mapping]]] = ...) -> None: ...
 
 class GetCostRequest(_message.Message):
-    __slots__ = ("by", "queue", "labels", "since_unix_ms", "until_unix_ms", "task_id", "workflow_id", "omit_descendants", "interval_ms", "list_calls", "limit", "before_revision")
+    __slots__ = ("by", "queue", "labels", "since_unix_ms", "until_unix_ms", "task_id", "workflow_id", "omit_descendants", "interval_ms", "list_calls", "limit", "before_revision", "use_totals", "cursor")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -230,6 +230,8 @@ class GetCostRequest(_message.Message):
     LIST_CALLS_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    USE_TOTALS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
     by: str
     queue: str
     labels: _containers.ScalarMap[str, str]
@@ -242,10 +244,12 @@ class GetCostRequest(_message.Message):
     list_calls: bool
     limit: int
     before_revision: int
-    def __init__(self, by: _Optional[str] = ..., queue: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_descendants: bool = ..., interval_ms: _Optional[int] = ..., list_calls: bool = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
+    use_totals: bool
+    cursor: str
+    def __init__(self, by: _Optional[str] = ..., queue: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_descendants: bool = ..., interval_ms: _Optional[int] = ..., list_calls: bool = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., use_totals: bool = ..., cursor: _Optional[str] = ...) -> None: ...
 
 class Cost(_message.Message):
-    __slots__ = ("calls", "unpriced_calls", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd")
+    __slots__ = ("calls", "unpriced_calls", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd", "unknown_calls", "estimated_tokens", "rejected_calls")
     CALLS_FIELD_NUMBER: _ClassVar[int]
     UNPRICED_CALLS_FIELD_NUMBER: _ClassVar[int]
     INPUT_TOKENS_FIELD_NUMBER: _ClassVar[int]
@@ -255,6 +259,9 @@ class Cost(_message.Message):
     REASONING_TOKENS_FIELD_NUMBER: _ClassVar[int]
     LATENCY_MS_FIELD_NUMBER: _ClassVar[int]
     NANO_USD_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_CALLS_FIELD_NUMBER: _ClassVar[int]
+    ESTIMATED_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    REJECTED_CALLS_FIELD_NUMBER: _ClassVar[int]
     calls: int
     unpriced_calls: int
     input_tokens: int
@@ -264,7 +271,22 @@ class Cost(_message.Message):
     reasoning_tokens: int
     latency_ms: int
     nano_usd: int
-    def __init__(self, calls: _Optional[int] = ..., unpriced_calls: _Optional[int] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ...) -> None: ...
+    unknown_calls: int
+    estimated_tokens: int
+    rejected_calls: int
+    def __init__(self, calls: _Optional[int] = ..., unpriced_calls: _Optional[int] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ..., unknown_calls: _Optional[int] = ..., estimated_tokens: _Optional[int] = ..., rejected_calls: _Optional[int] = ...) -> None: ...
+
+class ChargeTotal(_message.Message):
+    __slots__ = ("key", "budget", "kind", "amount")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    BUDGET_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    budget: str
+    kind: str
+    amount: int
+    def __init__(self, key: _Optional[str] = ..., budget: _Optional[str] = ..., kind: _Optional[str] = ..., amount: _Optional[int] = ...) -> None: ...
 
 class CostGroup(_message.Message):
     __slots__ = ("key", "unix_ms", "cost")
@@ -289,7 +311,7 @@ class RecordedModelCall(_message.Message):
     def __init__(self, call: _Optional[_Union[_scheduling_pb2.ModelCall, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., unix_ms: _Optional[int] = ...) -> None: ...
 
 class GetCostResponse(_message.Message):
-    __slots__ = ("header", "groups", "calls", "next_before_revision", "gaps", "enabled", "excluded_queues", "restricted")
+    __slots__ = ("header", "groups", "calls", "next_before_revision", "gaps", "enabled", "excluded_queues", "restricted", "charges", "rejected_groups", "from_totals", "cursor")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     CALLS_FIELD_NUMBER: _ClassVar[int]
@@ -298,6 +320,10 @@ class GetCostResponse(_message.Message):
     ENABLED_FIELD_NUMBER: _ClassVar[int]
     EXCLUDED_QUEUES_FIELD_NUMBER: _ClassVar[int]
     RESTRICTED_FIELD_NUMBER: _ClassVar[int]
+    CHARGES_FIELD_NUMBER: _ClassVar[int]
+    REJECTED_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    FROM_TOTALS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     groups: _containers.RepeatedCompositeFieldContainer[CostGroup]
     calls: _containers.RepeatedCompositeFieldContainer[RecordedModelCall]
@@ -306,14 +332,18 @@ class GetCostResponse(_message.Message):
     enabled: bool
     excluded_queues: _containers.RepeatedScalarFieldContainer[str]
     restricted: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., calls: _Optional[_Iterable[_Union[RecordedModelCall, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ..., excluded_queues: _Optional[_Iterable[str]] = ..., restricted: bool = ...) -> None: ...
+    charges: _containers.RepeatedCompositeFieldContainer[ChargeTotal]
+    rejected_groups: _containers.RepeatedCompositeFieldContainer[CostGroup]
+    from_totals: bool
+    cursor: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., calls: _Optional[_Iterable[_Union[RecordedModelCall, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ..., excluded_queues: _Optional[_Iterable[str]] = ..., restricted: bool = ..., charges: _Optional[_Iterable[_Union[ChargeTotal, _Mapping]]] = ..., rejected_groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., from_totals: bool = ..., cursor: _Optional[str] = ...) -> None: ...
 
 class HistoryStatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class HistoryStatusResponse(_message.Message):
-    __slots__ = ("header", "enabled", "retention_ms", "budget_bytes", "excluded_queues", "database_bytes", "value_bytes", "gaps", "problem")
+    __slots__ = ("header", "enabled", "retention_ms", "budget_bytes", "excluded_queues", "database_bytes", "value_bytes", "gaps", "problem", "cost_labels")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ENABLED_FIELD_NUMBER: _ClassVar[int]
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
@@ -323,6 +353,7 @@ class HistoryStatusResponse(_message.Message):
     VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     GAPS_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    COST_LABELS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     enabled: bool
     retention_ms: int
@@ -332,7 +363,8 @@ class HistoryStatusResponse(_message.Message):
     value_bytes: int
     gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
     problem: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., enabled: bool = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ..., excluded_queues: _Optional[_Iterable[str]] = ..., database_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., problem: _Optional[str] = ...) -> None: ...
+    cost_labels: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., enabled: bool = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ..., excluded_queues: _Optional[_Iterable[str]] = ..., database_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., problem: _Optional[str] = ..., cost_labels: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ConfigureHistoryRequest(_message.Message):
     __slots__ = ("header", "enabled", "retention_ms", "budget_bytes")
@@ -367,6 +399,43 @@ class SetQueueHistoryResponse(_message.Message):
     HEADER_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class SetCostLabelRequest(_message.Message):
+    __slots__ = ("header", "label", "enabled")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    LABEL_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    label: str
+    enabled: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., label: _Optional[str] = ..., enabled: bool = ...) -> None: ...
+
+class SetCostLabelResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class SubtractCostsRequest(_message.Message):
+    __slots__ = ("header", "namespace", "sums")
+    class Sum(_message.Message):
+        __slots__ = ("queue", "digest", "unix_ms", "amounts")
+        QUEUE_FIELD_NUMBER: _ClassVar[int]
+        DIGEST_FIELD_NUMBER: _ClassVar[int]
+        UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+        AMOUNTS_FIELD_NUMBER: _ClassVar[int]
+        queue: str
+        digest: bytes
+        unix_ms: int
+        amounts: _containers.RepeatedScalarFieldContainer[int]
+        def __init__(self, queue: _Optional[str] = ..., digest: _Optional[bytes] = ..., unix_ms: _Optional[int] = ..., amounts: _Optional[_Iterable[int]] = ...) -> None: ...
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SUMS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    namespace: str
+    sums: _containers.RepeatedCompositeFieldContainer[SubtractCostsRequest.Sum]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., namespace: _Optional[str] = ..., sums: _Optional[_Iterable[_Union[SubtractCostsRequest.Sum, _Mapping]]] = ...) -> None: ...
 
 class EraseRunsRequest(_message.Message):
     __slots__ = ("header", "task_id", "workflow_id", "queue", "name")

@@ -65,6 +65,11 @@ class HistoryStub(object):
                 request_serializer=coord_dot_v1_dot_history__pb2.SetQueueHistoryRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_history__pb2.SetQueueHistoryResponse.FromString,
                 _registered_method=True)
+        self.SetCostLabel = channel.unary_unary(
+                '/coord.v1.History/SetCostLabel',
+                request_serializer=coord_dot_v1_dot_history__pb2.SetCostLabelRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_history__pb2.SetCostLabelResponse.FromString,
+                _registered_method=True)
         self.Erase = channel.unary_unary(
                 '/coord.v1.History/Erase',
                 request_serializer=coord_dot_v1_dot_history__pb2.EraseRunsRequest.SerializeToString,
@@ -118,6 +123,13 @@ class HistoryServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetCostLabel(self, request, context):
+        """Starts or stops keeping the namespace's cost totals by a label.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Erase(self, request, context):
         """Erases what has been recorded of a task, a workflow or a queue, on every node.
         """
@@ -157,6 +169,11 @@ def add_HistoryServicer_to_server(servicer, server):
                     servicer.SetQueue,
                     request_deserializer=coord_dot_v1_dot_history__pb2.SetQueueHistoryRequest.FromString,
                     response_serializer=coord_dot_v1_dot_history__pb2.SetQueueHistoryResponse.SerializeToString,
+            ),
+            'SetCostLabel': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetCostLabel,
+                    request_deserializer=coord_dot_v1_dot_history__pb2.SetCostLabelRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_history__pb2.SetCostLabelResponse.SerializeToString,
             ),
             'Erase': grpc.unary_unary_rpc_method_handler(
                     servicer.Erase,
@@ -327,6 +344,33 @@ class History(object):
             '/coord.v1.History/SetQueue',
             coord_dot_v1_dot_history__pb2.SetQueueHistoryRequest.SerializeToString,
             coord_dot_v1_dot_history__pb2.SetQueueHistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetCostLabel(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.History/SetCostLabel',
+            coord_dot_v1_dot_history__pb2.SetCostLabelRequest.SerializeToString,
+            coord_dot_v1_dot_history__pb2.SetCostLabelResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -316,7 +316,7 @@ FOLDER_ORDER = {
     "coord.core": (
         "erasure",
         *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
-        *("mailboxes", "schedules", "boards", "children", "cache"),
+        *("costs", "mailboxes", "schedules", "boards", "children", "cache"),
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
         *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),
     ),

@@ -150,6 +150,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.History/GetCost": ("reader", {}),
     "coord.v1.History/Status": ("reader", {}),
     "coord.v1.History/Configure": ("operator", {}),
+    "coord.v1.History/SetCostLabel": ("operator", {"label": "tenant"}),
     "coord.v1.History/SetQueue": ("operator", {"queue": "q"}),
     "coord.v1.History/Erase": ("operator", {"task_id": "t1"}),
     "coord.v1.Erasure/Find": ("admin", {"kind": "tasks"}),

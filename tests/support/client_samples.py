@@ -525,11 +525,13 @@ async def _(face: Face, cluster: Cluster) -> None:
 @sample("history.status")
 @sample("history.configure")
 @sample("history.set_queue")
+@sample("history.set_cost_label")
 @sample("history.erase")
 @sample("history.erase_queue")
 async def _(face: Face, cluster: Cluster) -> None:
     await face.call("history.configure", enabled=True, retention_ms=3_600_000)
     await face.call("history.set_queue", "recorded", enabled=True)
+    await face.call("history.set_cost_label", "team")
     assert (await face.call("history.status")).retention_ms == 3_600_000
     task_id = (await face.call("tasks.submit", "recorded", b"in")).task_id
     await face.call("tasks.cancel", task_id)

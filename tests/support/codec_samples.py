@@ -25,6 +25,7 @@ from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cache.domain import ClearCache
 from coord.core.children.retrying import RetryChild
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
+from coord.core.costs.domain import SetCostLabel, SubtractCosts
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.erasure.commands import Erase
 from coord.core.extensions.domain import EvictRuns
@@ -505,6 +506,18 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER, enabled=True, retention_ms=5_000, budget_bytes=1 << 21
         ),
         ConfigureHistory(True, 5_000, 1 << 21),
+    ),
+    K.SUBTRACT_COSTS: (
+        history_pb2.SubtractCostsRequest(
+            header=HEADER,
+            namespace="n",
+            sums=[{"queue": "q", "digest": b"d", "unix_ms": 3, "amounts": [1, 2]}],
+        ),
+        SubtractCosts("n", (("q", b"d", 3, (1, 2)),)),
+    ),
+    K.SET_COST_LABEL: (
+        history_pb2.SetCostLabelRequest(header=HEADER, label="tenant", enabled=True),
+        SetCostLabel("tenant", True),
     ),
     K.SET_QUEUE_HISTORY: (
         history_pb2.SetQueueHistoryRequest(header=HEADER, queue="q", enabled=True),

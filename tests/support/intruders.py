@@ -368,6 +368,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("History/GetCost", {"queue": "q"}),
         ("History/Status", {}),
         ("History/Configure", {"enabled": False}),
+        ("History/SetCostLabel", {"label": "tenant"}),
         ("History/SetQueue", {"queue": "q"}),
         ("History/Erase", {"queue": "q"}),
         ("Erasure/Find", {"kind": "tasks"}),

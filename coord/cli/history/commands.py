@@ -139,14 +139,31 @@ async def set_limits(
         str,
         typer.Option("--budget", metavar="SIZE", help="Disk space on each node, such as 10GiB."),
     ] = "",
+    cost_label: Annotated[
+        list[str] | None,
+        typer.Option(metavar="KEY", help="Keep cost totals by this label too; repeatable."),
+    ] = None,
+    drop_cost_label: Annotated[
+        list[str] | None,
+        typer.Option(metavar="KEY", help="Give up the cost totals by this label; repeatable."),
+    ] = None,
 ) -> None:
-    """Set the retention period or the disk budget. Runs beyond them are deleted."""
-    if not (retention or budget):
-        raise CommandError("specify --retention, --budget or both", USAGE)
+    """Set the retention period, the disk budget or the labels of the cost totals.
+
+    Runs beyond the retention period or the budget are deleted."""
+    if not (retention or budget or cost_label or drop_cost_label):
+        raise CommandError(
+            "specify --retention, --budget, --cost-label or --drop-cost-label", USAGE
+        )
     retention_ms = period_ms(retention, "--retention") if retention else None
     budget_bytes = size_bytes(budget) if budget else None
     async with cli.client() as client:
-        await client.history.configure(retention_ms=retention_ms, budget_bytes=budget_bytes)
+        if retention or budget:
+            await client.history.configure(retention_ms=retention_ms, budget_bytes=budget_bytes)
+        for label in drop_cost_label or ():
+            await client.history.set_cost_label(label, enabled=False)
+        for label in cost_label or ():
+            await client.history.set_cost_label(label)
         _show(cli, await client.history.status())
 
 
@@ -179,7 +196,7 @@ async def erase(
             "--queue",
             "-q",
             metavar="QUEUE",
-            help="Erase this queue's tasks and their workflows instead.",
+            help="Erase this queue's tasks, their workflows and its cost totals instead.",
         ),
     ] = "",
     kind: KindOfId = None,
@@ -220,6 +237,7 @@ def _show(cli: Remote, found: HistoryStatus, **more: Any) -> None:
             "budget": f"{byte_count(found.budget_bytes)} on each node",
             "used": f"{used}, of which values take {byte_count(found.value_bytes)}",
             "excluded queues": ", ".join(found.excluded_queues),
+            "cost labels": ", ".join(found.cost_labels),
             "problem": found.problem,
         }
     )

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import asdict
-from itertools import islice
+from datetime import UTC, datetime, timedelta
+from enum import StrEnum
 from typing import Annotated, Any, Final
 
 import typer
 
 from coord.cli.amounts import bound_ms
 from coord.cli.exits import USAGE, CommandError
+from coord.cli.history.cost_csv import write_csv
 from coord.cli.history.views import note_gaps
-from coord.cli.output import Column, duration, note, pairs
+from coord.cli.output import Column, Format, Output, duration, note, pairs, utc_time
 from coord.cli.remote import Remote, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Cost
-from coord.client.history.costs import caveats, price_text
+from coord.client import Cost, CostReport
+from coord.client.history.costs import caveats, charge_rows, gap_text, price_text, unknown_text
 from coord.common.terminal.options import whole
 
 _TABLE_ROWS: Final = 50
@@ -28,6 +31,12 @@ _COLUMNS: Final = (
     Column("reasoning", 4),
     Column("avg latency", 2),
 )
+
+
+class _Format(StrEnum):
+    TABLE = "table"
+    JSON = "json"
+    CSV = "csv"
 
 
 def register(app: typer.Typer) -> None:
@@ -55,6 +64,9 @@ async def cost(
     until: Annotated[
         str, typer.Option("--until", metavar="TIME", help="Only calls before then.")
     ] = "",
+    month: Annotated[
+        str, typer.Option("--month", metavar="YYYY-MM", help="Only calls in this month, in UTC.")
+    ] = "",
     queue: Annotated[
         str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
     ] = "",
@@ -72,8 +84,14 @@ async def cost(
             "--limit",
             low=1,
             high=10_000_000,
-            help="Show only this many groups. Default: 50 in a table, all in JSON.",
+            help="Show only this many groups. Default: 50 in a table, otherwise all.",
             show_default=False,
+        ),
+    ] = None,
+    output: Annotated[
+        _Format | None,
+        typer.Option(
+            "-o", "--output", metavar="table|json|csv", help="Output format.", show_default="table"
         ),
     ] = None,
     stale: HoweverOld = False,
@@ -81,11 +99,11 @@ async def cost(
 ) -> None:
     """Show what model calls have cost, with the most expensive group first.
 
-    Failed attempts and unfinished runs count too. Prices are estimates in US dollars."""
+    Failed attempts and unfinished runs count too. Prices are estimates in US dollars. A second
+    table shows what each budget was charged. Totals by model, type, queue and the labels that
+    limits use last 400 days, and other queries reach as far back as the history."""
     allowed, labels = staleness(stale, max_stale_ms), pairs(label or (), "--label")
-    since_ms, until_ms = bound_ms(since or None, "--since"), bound_ms(until or None, "--until")
-    if until_ms and until_ms <= since_ms:
-        raise CommandError("--since must be earlier than --until", USAGE)
+    since_ms, until_ms = _period(since, until, month)
     async with cli.client() as client:
         report = await client.history.cost(
             by=by,
@@ -96,36 +114,90 @@ async def cost(
             until_unix_ms=until_ms,
             stale=allowed,
         )
-    groups = list(islice(report.groups.items(), limit if cli.out.is_json else limit or _TABLE_ROWS))
-    if cli.out.is_json:
-        cli.out.json(
-            {
-                "total": _json(report.total),
-                "groups": [{"key": key, **_json(one)} for key, one in groups],
-                "gaps": [asdict(gap) for gap in report.gaps],
-                "enabled": report.enabled,
-                "excluded_queues": report.excluded_queues,
-                "restricted": report.restricted,
-                **age_json(allowed),
-            }
-        )
+    form = output or _Format(cli.out.form.value)
+    limit = limit or (_TABLE_ROWS if form is _Format.TABLE else None)
+    keys = list(dict.fromkeys([*report.groups, *(one.key for one in report.charges)]))
+    shown = _only(report, set(keys[:limit]))
+    if form is _Format.JSON:
+        cli.out.json({**_report_json(shown), **age_json(allowed)})
+    elif form is _Format.CSV:
+        write_csv(shown, by)
     else:
-        rows = [_row(key or "(none)", one) for key, one in groups]
-        if len(report.groups) > 1:
-            rows.append(_row("(total)", report.total))
-        cli.out.table([by.removeprefix("label:"), *_COLUMNS], rows, "no matching model calls")
-    if len(groups) < len(report.groups):
-        note(f"showing {len(groups):,} of {len(report.groups):,} groups; use --limit to see more")
-    note_gaps(report.gaps, "calls")
+        _print_tables(Output(Format.TABLE), shown, by, has_total=len(report.groups) > 1)
+    if limit is not None and limit < len(keys):
+        note(f"showing {limit:,} of {len(keys):,} groups; use --limit to see more")
+    for gap in report.gaps:
+        if text := gap_text(gap):
+            note(f"calls from {utc_time(gap.from_unix_ms)} to {utc_time(gap.to_unix_ms)} {text}")
+        else:
+            note_gaps([gap], "calls")
     for text in caveats(report):
         note(text)
     show_age(allowed)
+
+
+def _period(since: str, until: str, month: str) -> tuple[int, int]:
+    if not month:
+        since_ms, until_ms = bound_ms(since or None, "--since"), bound_ms(until or None, "--until")
+        if until_ms and until_ms <= since_ms:
+            raise CommandError("--since must be earlier than --until", USAGE)
+        return since_ms, until_ms
+    if since or until:
+        raise CommandError("--month cannot be combined with --since or --until", USAGE)
+    if not re.fullmatch(r"2[0-9]{3}-(0[1-9]|1[0-2])", month):
+        raise CommandError(f"--month must look like 2026-01, not {month!r}", USAGE)
+    first = datetime(int(month[:4]), int(month[5:]), 1, tzinfo=UTC)
+    following = (first + timedelta(days=31)).replace(day=1)
+    return int(first.timestamp()) * 1_000, int(following.timestamp()) * 1_000
+
+
+def _only(report: CostReport, keys: set[str]) -> CostReport:
+    return report._replace(
+        groups={key: one for key, one in report.groups.items() if key in keys},
+        charges=tuple(one for one in report.charges if one.key in keys),
+    )
+
+
+def _report_json(report: CostReport) -> dict[str, Any]:
+    return {
+        "total": _json(report.total),
+        "groups": [{"key": key, **_json(one)} for key, one in report.groups.items()],
+        "charges": [one._asdict() for one in report.charges],
+        "gaps": [asdict(gap) for gap in report.gaps],
+        "enabled": report.enabled,
+        "excluded_queues": report.excluded_queues,
+        "restricted": report.restricted,
+        "from_history": report.from_history,
+    }
 
 
 def _json(one: Cost) -> dict[str, Any]:
     is_unpriced = 0 < one.calls == one.unpriced_calls
     sums = {name: value for name, value in one._asdict().items() if name != "nano_usd"}
     return {"usd": None if is_unpriced else one.usd, **sums}
+
+
+def _print_tables(out: Output, report: CostReport, by: str, *, has_total: bool) -> None:
+    title = by.removeprefix("label:")
+    groups = [(key or "(none)", one) for key, one in report.groups.items()]
+    if has_total:
+        groups.append(("(total)", report.total))
+    columns: list[Column | str] = [title, *_COLUMNS]
+    rows = [_row(key, one) for key, one in groups]
+    if report.total.unknown_calls:
+        columns.append(Column("unknown"))
+        for row, (_, one) in zip(rows, groups, strict=True):
+            row.append(unknown_text(one))
+    out.table(columns, rows, "no matching model calls")
+    if report.charges:
+        out.line("")
+        out.table(
+            [title, "budget", "kind", "amount"],
+            [
+                [one.key or "(none)", one.budget, one.kind, f"{one.amount:,}"]
+                for one in charge_rows(report.charges)
+            ],
+        )
 
 
 def _row(name: str, one: Cost) -> list[object]:

@@ -64,7 +64,7 @@ _ATTEMPT_ROW: Final = (
 _GAPS: Final = {
     "snapshot": "the node caught up from a snapshot or a backup",
     "evicted": "they were evicted to free disk space",
-    "expired": "they are older than the history's retention period",
+    "expired": "they are older than the retention period",
     "upgrade": "the cluster had not yet been upgraded to record them",
     "overload": "they finished faster than the node could record them",
     "damaged": "a file of the history was damaged or deleted",

@@ -34,6 +34,7 @@ _OUTSIDE: Final = (
 )
 _OF_PERSON: Final = (
     "copies in other runs, and in boards, mailboxes, topics and keys that you did not name",
+    "cost totals that lack the selected labels, for calls that the history no longer has",
     "names in the audit log, and the names of locks, limit keys and fairness keys",
 )
 _OF_TENANT: Final = (

@@ -14,6 +14,7 @@ from coord.client.context import ClientContext
 from coord.client.erasure.planning import (
     ATTACHED,
     CONTAINERS,
+    COSTS,
     RUNS,
     SOURCES,
     Plan,
@@ -21,7 +22,12 @@ from coord.client.erasure.planning import (
     Selection,
 )
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import CoordError, NoLeaderError, UnavailableError
+from coord.client.transport.errors import (
+    CoordError,
+    InvalidArgumentError,
+    NoLeaderError,
+    UnavailableError,
+)
 from coord.pb import common_pb2
 from coord.pb import erasure_pb2 as pb
 
@@ -172,7 +178,12 @@ class Eraser:
         raise IncompleteError("timed out while the cluster was purging the removed records")
 
     async def _find(self, request: pb.FindErasableRequest) -> pb.FindErasableResponse:
-        return await self._retried(lambda: self._core.read(FIND_ERASABLE, request, None))
+        try:
+            return await self._retried(lambda: self._core.read(FIND_ERASABLE, request, None))
+        except InvalidArgumentError as error:
+            if request.kind in COSTS and error.metadata.get("field") == "kind":
+                return pb.FindErasableResponse()  # the node's release keeps no cost totals
+            raise
 
     async def _write(self, step: str, kind: str, keys: Sequence[str]) -> pb.EraseResponse:
         labels, everything = self._selection.labels, self._selection.everything

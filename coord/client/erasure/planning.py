@@ -18,7 +18,8 @@ ATTACHED: Final = (
     *("group_members", "requests", "cached_replies", "boards", "blobs", "uploads", "key_prefixes"),
 )
 RUNS: Final = ("history", "workflows", "tasks")
-CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs")
+COSTS: Final = ("cost_totals", "cost_labels")
+CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs", *COSTS)
 
 
 @dataclass(frozen=True, slots=True)

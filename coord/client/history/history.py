@@ -39,6 +39,9 @@ CONFIGURE_HISTORY = ClientMethod(
 SET_QUEUE_HISTORY = ClientMethod(
     _SERVICE + "SetQueue", pb.SetQueueHistoryRequest, pb.SetQueueHistoryResponse
 )
+SET_COST_LABEL = ClientMethod(
+    _SERVICE + "SetCostLabel", pb.SetCostLabelRequest, pb.SetCostLabelResponse
+)
 ERASE_RUNS = ClientMethod(_SERVICE + "Erase", pb.EraseRunsRequest, pb.EraseRunsResponse)
 
 _TASK_ID: Final = re.compile(r"t[1-9][0-9]{0,19}")
@@ -146,6 +149,7 @@ class History:
         until_unix_ms: int = 0,
         interval_ms: Duration = 0,
         max_calls: int | None = None,
+        use_totals: bool | None = None,
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> CostReport:
@@ -155,7 +159,10 @@ class History:
         `by` groups them by "model", "type", "queue", "task", "run" (the outermost task or workflow)
         or "label:KEY". `run_id` selects a task or workflow with its descendants; `kind` is needed
         only for a workflow whose ID looks like a task's. `interval_ms` also adds them up over time.
-        With `max_calls`, counting stops after about that many of the newest calls."""
+
+        The hourly totals, which last 400 days, answer as far as the query allows, and the history
+        answers the rest. With `max_calls`, counting stops after about that many of the history's
+        newest calls. `use_totals` defaults to true unless `max_calls` is set."""
         request = pb.GetCostRequest(
             by=by,
             queue=queue,
@@ -163,13 +170,16 @@ class History:
             since_unix_ms=since_unix_ms,
             until_unix_ms=until_unix_ms,
             interval_ms=to_ms(interval_ms),
+            use_totals=max_calls is None if use_totals is None else use_totals,
         )
         _select_run(request, run_id, kind)
         pager, more = Pager(self._core, timeout_ms, None, stale), "next_before_revision"
         tally = Tally()
-        async for page in pager.pages(GET_COST, request, "groups", more=more, before_revision=more):
+        async for page in pager.pages(
+            GET_COST, request, "groups", more=more, before_revision=more, cursor="cursor"
+        ):
             tally.add(page)
-            if max_calls is not None and tally.total.calls >= max_calls:
+            if max_calls is not None and tally.history_calls >= max_calls and not page.from_totals:
                 break
         return tally.report(page)
 
@@ -212,6 +222,7 @@ class History:
             reply.value_bytes,
             gaps_from(reply.gaps),
             reply.problem,
+            tuple(reply.cost_labels),
         )
 
     async def configure(
@@ -246,6 +257,18 @@ class History:
 
         await self._core.write(SET_QUEUE_HISTORY, build, timeout_ms)
 
+    async def set_cost_label(
+        self, label: str, *, enabled: bool = True, timeout_ms: Duration | None = None
+    ) -> None:
+        """Keep the namespace's cost totals by a label from now on, as for the labels that limits
+        use. A namespace can have 8. After `enabled=False`, only the history answers for the label,
+        and enabling it again does not bring its earlier totals back."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.SetCostLabelRequest:
+            return pb.SetCostLabelRequest(header=header, label=label, enabled=enabled)
+
+        await self._core.write(SET_COST_LABEL, build, timeout_ms)
+
     async def erase(
         self, run_id: str, *, kind: str = "", timeout_ms: Duration | None = None
     ) -> bool:
@@ -267,7 +290,8 @@ class History:
         return True
 
     async def erase_queue(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
-        """Erase a queue's tasks and their workflows from the history. Deleting it does this too."""
+        """Erase a queue's tasks and their workflows from the history, and its cost totals. Deleting
+        the queue erases the same runs, but keeps the totals."""
         await self._erase(timeout_ms, queue=queue)
 
     async def _erase(self, timeout_ms: Duration | None, **what: str) -> None:

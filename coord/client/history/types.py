@@ -71,7 +71,7 @@ class RunDetails:
 class HistoryGap:
     """A period from which runs may be missing on the node that answered. `reason` is snapshot,
     disabled, evicted, overload, damaged, write_failed or erasure. A `CostReport` can also have
-    expired and upgrade."""
+    expired, upgrade, overflow and rounded."""
 
     from_unix_ms: int
     to_unix_ms: int
@@ -102,6 +102,7 @@ class HistoryStatus:
     value_bytes: int  # of the large values that only the history holds
     gaps: tuple[HistoryGap, ...]
     problem: str  # why the node cannot record runs; empty if it can
+    cost_labels: tuple[str, ...] = ()  # by which the namespace's cost totals are kept
 
     @property
     def used_bytes(self) -> int:

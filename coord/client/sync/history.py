@@ -107,6 +107,7 @@ class History:
         until_unix_ms: int = 0,
         interval_ms: Duration = 0,
         max_calls: int | None = None,
+        use_totals: bool | None = None,
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> CostReport:
@@ -116,7 +117,10 @@ class History:
         `by` groups them by "model", "type", "queue", "task", "run" (the outermost task or workflow)
         or "label:KEY". `run_id` selects a task or workflow with its descendants; `kind` is needed
         only for a workflow whose ID looks like a task's. `interval_ms` also adds them up over time.
-        With `max_calls`, counting stops after about that many of the newest calls."""
+
+        The hourly totals, which last 400 days, answer as far as the query allows, and the history
+        answers the rest. With `max_calls`, counting stops after about that many of the history's
+        newest calls. `use_totals` defaults to true unless `max_calls` is set."""
         return self._loop.run(
             self._inner.cost(
                 by=by,
@@ -128,6 +132,7 @@ class History:
                 until_unix_ms=until_unix_ms,
                 interval_ms=interval_ms,
                 max_calls=max_calls,
+                use_totals=use_totals,
                 stale=stale,
                 timeout_ms=timeout_ms,
             )
@@ -186,6 +191,14 @@ class History:
         need not exist yet."""
         self._loop.run(self._inner.set_queue(queue, enabled=enabled, timeout_ms=timeout_ms))
 
+    def set_cost_label(
+        self, label: str, *, enabled: bool = True, timeout_ms: Duration | None = None
+    ) -> None:
+        """Keep the namespace's cost totals by a label from now on, as for the labels that limits
+        use. A namespace can have 8. After `enabled=False`, only the history answers for the label,
+        and enabling it again does not bring its earlier totals back."""
+        self._loop.run(self._inner.set_cost_label(label, enabled=enabled, timeout_ms=timeout_ms))
+
     def erase(self, run_id: str, *, kind: str = "", timeout_ms: Duration | None = None) -> bool:
         """Erase what every node has recorded of a task, or of a workflow with its tasks and child
         workflows. Return False if the leader's history has no such finished run. It is then erased
@@ -193,5 +206,6 @@ class History:
         return self._loop.run(self._inner.erase(run_id, kind=kind, timeout_ms=timeout_ms))
 
     def erase_queue(self, queue: str, *, timeout_ms: Duration | None = None) -> None:
-        """Erase a queue's tasks and their workflows from the history. Deleting it does this too."""
+        """Erase a queue's tasks and their workflows from the history, and its cost totals. Deleting
+        the queue erases the same runs, but keeps the totals."""
         self._loop.run(self._inner.erase_queue(queue, timeout_ms=timeout_ms))

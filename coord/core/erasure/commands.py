@@ -11,11 +11,13 @@ from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Needs, Thing, Verb
 from coord.core.base.bounds import check_labels, check_range, invalid
 from coord.core.base.context import Context
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
+from coord.core.costs.state import TOTALS_LEVEL
 from coord.core.domain import CommandSpec, Domain
-from coord.core.erasure.kinds import KEYS, KINDS, RUNS, SHAPES, remove_keys, remove_record
+from coord.core.erasure.kinds import COSTS, KEYS, KINDS, RUNS, SHAPES, remove_keys, remove_record
 from coord.core.erasure.runs import purge_run, stop_run
 from coord.core.erasure.state import ErasureTables, key_parts
 from coord.core.history.state import Erasure, term
@@ -47,9 +49,10 @@ class Erased(NamedTuple):
     wipe_revision: int
 
 
-def check_kind(kind: str) -> Rejected | None:
+def check_kind(kind: str, level: int = HIGHEST_LEVEL) -> Rejected | None:
     """Refuse an unknown kind of record."""
-    return None if kind in SHAPES else invalid("kind", f"kind must be one of {', '.join(SHAPES)}")
+    known = [one for one in SHAPES if level >= TOTALS_LEVEL or one not in COSTS]
+    return None if kind in known else invalid("kind", f"kind must be one of {', '.join(known)}")
 
 
 def _validate(command: Erase, level: int) -> Rejected | None:
@@ -60,7 +63,7 @@ def _validate(command: Erase, level: int) -> Rejected | None:
         return refused
     if command.step != "remove" and command.kind not in RUNS:
         return invalid("kind", "only tasks and workflows can be cancelled")
-    refused = check_kind(command.kind)
+    refused = check_kind(command.kind, level)
     if refused is None and not all(
         key and key_parts(key, SHAPES[command.kind]) for key in command.keys
     ):

@@ -16,6 +16,7 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.table import Table
 from coord.core.boards.store import Scope
+from coord.core.costs.state import RowKey
 from coord.core.erasure.runs import as_labels, describe_task, describe_workflow
 from coord.core.erasure.state import ErasureTables, Found, Wanted, key_text
 from coord.core.kv.keys import KeyValue
@@ -31,6 +32,7 @@ from coord.core.tasks.cache.entries import remove_entry
 from coord.core.tasks.cache.state import EntryKey
 from coord.core.tasks.commands.queues import DELETE_QUEUE, DeleteQueue
 from coord.core.tasks.declared.records import CatalogKey
+from coord.core.tasks.labels import MAILBOX_LABEL
 from coord.core.tasks.retention import arm_line, drop_first_stone
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.lifecycle import delete_topic
@@ -39,6 +41,7 @@ from coord.core.workflows.operations.definitions import DELETE_DEFINITION, Delet
 
 KEYS: Final = "key_prefixes"
 HISTORY: Final = "history"
+COSTS: Final = ("cost_totals", "cost_labels")
 RUNS: Final = ("tasks", "workflows", HISTORY)
 
 _PAGE_ROWS: Final = 500
@@ -316,6 +319,23 @@ def _remove_limit(ctx: Context, tables: ErasureTables, name: Name) -> None:
     DELETE_LIMIT.handler(ctx, tables.tasks.scheduling, DeleteLimit(name[1]))
 
 
+def _cost_totals(tables: ErasureTables, wanted: Wanted, key: RowKey) -> Found:
+    labels = [label for label in tables.costs.rows[key].series.labels if label[1]]
+    return wanted.compare(key[2], labels)._replace(mailbox=dict(labels).get(MAILBOX_LABEL, ""))
+
+
+def _remove_cost_totals(ctx: Context, tables: ErasureTables, key: RowKey) -> None:
+    tables.costs.remove(ctx, key)
+
+
+def _cost_label(tables: ErasureTables, wanted: Wanted, name: Name) -> Found | None:
+    return Found(name[1]) if name[1] else None
+
+
+def _remove_cost_label(ctx: Context, tables: ErasureTables, name: Name) -> None:
+    tables.costs.labels.remove(name)
+
+
 KINDS: Final[Mapping[str, Kind]] = {
     "tasks": Kind("tasks.tasks", (int,), describe_task, scoped=False),
     "workflows": Kind("flows.workflows", (int,), describe_workflow, scoped=False),
@@ -345,6 +365,8 @@ KINDS: Final[Mapping[str, Kind]] = {
     ),
     "type_catalogs": Kind("tasks.declared.catalogs", (str, str), _catalog, _remove_catalog),
     "limits": Kind("tasks.scheduling.limits", (str,), _named, _remove_limit),
+    "cost_totals": Kind("costs.rows", (int, str, bytes), _cost_totals, _remove_cost_totals),
+    "cost_labels": Kind("costs.labels", (str,), _cost_label, _remove_cost_label),
 }
 
 SHAPES: Final[Mapping[str, tuple[type, ...]]] = {

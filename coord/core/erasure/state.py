@@ -8,6 +8,7 @@ from typing import Any, Final
 from coord.common.records import NamedTuple
 from coord.core.base.table import Table
 from coord.core.boards.store import BoardStore
+from coord.core.costs.state import CostTables
 from coord.core.history.state import HistoryTables
 from coord.core.kv.store import KvStore
 from coord.core.mailboxes.state import MailboxTables
@@ -21,7 +22,7 @@ _MAX_DIGITS: Final = 18  # SQLite stores signed 64-bit integers
 class ErasureTables:
     """The tables of the other domains."""
 
-    __slots__ = ("boards", "flows", "history", "kv", "mail", "schedules", "tasks")
+    __slots__ = ("boards", "costs", "flows", "history", "kv", "mail", "schedules", "tasks")
 
     def __init__(self, parts: Mapping[str, Any]) -> None:
         self.tasks: TaskTables = parts["tasks"]
@@ -30,6 +31,7 @@ class ErasureTables:
         self.boards: BoardStore = parts["boards"].store
         self.schedules: ScheduleTables = parts["schedules"]
         self.history: HistoryTables = parts["history"]
+        self.costs: CostTables = parts["costs"]
         self.kv: KvStore = parts["kv"]
 
     def tables(self) -> list[Table[Any, Any]]:

@@ -158,6 +158,8 @@ def _erase(ctx: Context, tables: HistoryTables, command: EraseRuns) -> Done:
     revision = ctx.next_revision()
     what = (command.task_id, command.workflow_id, command.queue, command.name)
     tables.erase(ctx, Erasure(ctx.namespace, *what))
+    if command.queue and not command.task_id:
+        tables.queue_erased(ctx, ctx.name(command.queue))
     if ctx.level >= WIPE_LEVEL:
         tables.order_wipe(ctx, all_files=False)
     return Done(revision)

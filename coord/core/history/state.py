@@ -5,6 +5,7 @@ the state so that they also reach a node that catches up by snapshot."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
@@ -71,7 +72,15 @@ class HistoryTables:
     """The settings, the excluded queues, and the erasures by revision. `cluster` has the
     settings of the cluster."""
 
-    __slots__ = ("cluster", "erasures", "excluded", "rows", "serial_count", "settings")
+    __slots__ = (
+        "cluster",
+        "erasures",
+        "excluded",
+        "queue_erased",
+        "rows",
+        "serial_count",
+        "settings",
+    )
 
     def __init__(self, cluster: Table[str, int]) -> None:
         self.cluster = cluster
@@ -87,6 +96,7 @@ class HistoryTables:
         # ---- derived
         self.settings = HistorySettings()
         self.serial_count = 0  # in all erasures
+        self.queue_erased: Callable[[Context, Name], None]  # a hook of `coord.core.costs`
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""

@@ -198,6 +198,8 @@ def _set_keyed(ctx: Context, tables: SchedulingTables, limit: Limit, wanted: Lim
     if limit.by == wanted.by and limits.are_alike(limit, wanted):
         return
     before, limit.by = limit.by, wanted.by
+    if limit.by and limit.by != before:
+        tables.limit_keyed(ctx, (limit.name[0], limit.by))
     limit.version = ctx.revision + 1  # which the change is about to take
     limit.rate = limit.budget = limit.breaker = None
     limits.adopt(limit, wanted, ctx.now_ms)

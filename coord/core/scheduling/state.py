@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import Any, Final
 
+from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
 from coord.core.base.sizes import ITEM_BYTES, labels_size
@@ -63,6 +64,7 @@ class SchedulingTables:
         "keyed",
         "keys",
         "keys_in_use",
+        "limit_keyed",
         "limit_keys",
         "limits",
         "overridden",
@@ -104,6 +106,8 @@ class SchedulingTables:
         # What running tasks have of named limits, whether these exist or not; none is 0.
         self.in_use: dict[Name, int] = {}
         self.workers_size = 0  # bytes of all workers
+        # A hook of `coord.core.costs`, which gets the namespace and the label of a keyed limit.
+        self.limit_keyed: Callable[[Context, Name], None]
 
     def tables(self) -> list[Table[Any, Any]]:
         """Those with rows."""

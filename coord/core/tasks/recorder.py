@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
 from coord.core.base.context import Context
 from coord.core.base.values import Value
 from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.records import Lease, Task
+
+AddToTotals = Callable[[Context, Task, ReportedCall, int, int], None]
+"""The hook of `coord.core.costs`. It takes a task and the fields of one of its bookings."""
 
 
 class Recorder(Protocol):

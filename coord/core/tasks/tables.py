@@ -46,7 +46,7 @@ from coord.core.tasks.queues.records import (
     encode_retries,
     encode_tombstone,
 )
-from coord.core.tasks.recorder import History, Recorder
+from coord.core.tasks.recorder import AddToTotals, History, Recorder
 from coord.core.tasks.records import VALUE_COLUMNS, Task, decode_task, encode_task, serial_of
 
 T = TypeVar("T")
@@ -59,6 +59,7 @@ class TaskTables:
 
     __slots__ = (
         "_shared",
+        "add_to_totals",
         "blobs",
         "boards",
         "cache",
@@ -148,6 +149,7 @@ class TaskTables:
         self.flows: Flows
         self.boards: Boards
         self.history: History
+        self.add_to_totals: AddToTotals
         self.schedules: Schedules
 
     def tables(self) -> list[Table[Any, Any]]:

@@ -11,6 +11,7 @@ import structlog
 
 from coord.core.base.request import Event
 from coord.core.base.values import Ref, Value
+from coord.core.costs.ancestry import ancestry_of
 from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.limits.breakers import Result
@@ -24,7 +25,6 @@ from coord.core.workflows.state.records import TERMINAL, Workflow, WorkflowEvent
 from coord.core.workflows.state.tables import flow_tables
 from coord.node.codec.values import ref_packer
 from coord.node.history import workflows
-from coord.node.history.ancestry import ancestry_of
 from coord.node.history.blocks import Completion, blocks_of, is_plain
 from coord.node.history.catalog import Gap, GapReason
 from coord.node.history.records import HELD, TASK, WORKFLOW, Calls, Head, Row, sealed

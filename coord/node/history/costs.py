@@ -7,7 +7,9 @@ from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.request import Labels
-from coord.core.tasks.attempts.model_calls import ReportedCall, amounts_of, is_call
+from coord.core.costs.queries import BY_LABEL
+from coord.core.costs.sums import Sums, add_to, sums_of
+from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.core.tasks.records import task_id_of
 from coord.node.history.corrections import corrected
 from coord.node.history.records import TASK, WORKFLOW, Calls
@@ -15,7 +17,6 @@ from coord.node.history.store import Store
 from coord.node.history.terms import label_terms, term
 
 GROUPINGS: Final = ("model", "type", "queue", "task", "run")
-BY_LABEL: Final = "label:"
 _AT_ONCE: Final = 125
 _MAX_EXAMINED: Final = 2_000  # of the reports, for one page
 
@@ -51,21 +52,18 @@ def find_calls(
     return corrected(store, found), 0
 
 
-def add_up(
-    reports: list[Calls], wanted: CostFilter, by: str, interval_ms: int
-) -> dict[tuple[str, int], list[int]]:
-    """Return the fields of a coord.v1.Cost for each key and interval."""
-    groups: dict[tuple[str, int], list[tuple[int, ...]]] = {}
+def add_up(reports: list[Calls], wanted: CostFilter, by: str, interval_ms: int) -> Sums:
+    """Return the sums of calls and charges."""
+    sums: Sums = {}
     for report in reports:
-        key = _key_of(report, wanted, by)
+        of_report = _key_of(report, wanted, by)
         start_ms = interval_ms and report.at_ms - report.at_ms % interval_ms
         for fields in report.calls:
             call = ReportedCall(*fields)
-            if not is_call(call):
-                continue
-            group = groups.setdefault((call.model if by == "model" else key, start_ms), [])
-            group.append((1, call.nano_usd is None, *amounts_of(call)))
-    return {key: list(map(sum, zip(*rows, strict=True))) for key, rows in groups.items()}
+            key = call.model if by == "model" else of_report
+            for budget, amounts in sums_of(call):
+                add_to(sums, (key, 0 if budget else start_ms, budget), amounts)
+    return sums
 
 
 def _candidates(store: Store, wanted: CostFilter, before: int) -> Iterator[tuple[list[Calls], int]]:

@@ -19,10 +19,10 @@ from coord.common.checksum import crc32
 from coord.common.records import NamedTuple
 from coord.core.base.request import Labels
 from coord.core.base.values import KEY_BYTES, Value
+from coord.core.costs.ancestry import TASK as TASK  # noqa: PLC0414 - the kinds of records
+from coord.core.costs.ancestry import WORKFLOW as WORKFLOW  # noqa: PLC0414
 from coord.node.codec.values import ref_unpacker
 
-TASK: Final = "task"
-WORKFLOW: Final = "workflow"
 STATES: Final = {
     TASK: ("completed", "dead", "cancelled"),
     WORKFLOW: ("completed", "failed", "cancelled", "timed_out"),

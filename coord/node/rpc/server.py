@@ -54,6 +54,7 @@ from coord.node.rpc.services.cluster import ClusterService
 from coord.node.rpc.services.context import Backend, numeric_id
 from coord.node.rpc.services.deployments import DeploymentService
 from coord.node.rpc.services.diagnosis import DiagnosisService
+from coord.node.rpc.services.history.erased_costs import RunErasureService
 from coord.node.rpc.services.history.erasure import ErasureService
 from coord.node.rpc.services.history.service import HistoryService
 from coord.node.rpc.services.key_history import KeyHistoryService
@@ -115,6 +116,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     WorkflowService,
     BulkService,
     ErasureService,
+    RunErasureService,
     DeploymentService,
     TaskTypeService,
     ScheduleService,

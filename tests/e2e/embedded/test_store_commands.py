@@ -9,7 +9,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from coord.client import Client, sync
+from coord.client import Charges, Client, sync
 from coord.client.embedded_store import (
     close_stores,
     is_cluster_configured,
@@ -95,7 +95,8 @@ def test_a_backup_moves_a_running_task_to_three_nodes(
     payload = bytes(range(256)) * 1_000
     with use_store() as store, sync.Client(store.endpoint, compress=False) as client:
         task_id = client.tasks.submit("work", payload).task_id
-        client.tasks.claim(["work"], lease_ttl_ms=600_000)
+        (task,) = client.tasks.claim(["work"], lease_ttl_ms=600_000)
+        client.limits.charge(task, Charges({}, {}, [{"number": 1, "nano_usd": 7}]))
         coord("backup", "create", "backups")
     close_stores()
     (backup,) = site.path.parent.glob("backups/*.backup")
@@ -107,5 +108,7 @@ def test_a_backup_moves_a_running_task_to_three_nodes(
             assert len(client.cluster.status().members) == 3
             (task,) = client.tasks.claim(["work"], wait_ms=30_000)
             assert (task.task_id, task.payload) == (task_id, payload)
+            costs = client.history.cost()
+            assert (costs.total.nano_usd, costs.gaps, costs.from_history) == (7, (), False)
     finally:
         coord_here(capsys, "local", "down", nodes)

@@ -296,6 +296,7 @@ async def test_erased_calls_no_longer_count(cluster, command, left) -> None:
     await cluster.advance(seconds=5)
     await Shell(cluster.client.endpoints).run(command.replace("TASK", task_id))
     assert await spent(cluster.client, "label:tenant") == left
+    assert (await cluster.client.history.cost()).total.usd == sum(left.values())
 
 
 async def test_calls_are_erased_even_if_the_end_of_their_run_was_not_recorded(cluster) -> None:
@@ -309,19 +310,20 @@ async def test_calls_are_erased_even_if_the_end_of_their_run_was_not_recorded(cl
     assert await spent(cluster.client) == {}
 
 
-async def test_periods_and_gaps(cluster) -> None:
+async def test_periods_and_gaps_of_the_history(cluster) -> None:
     history, start_ms = cluster.client.history, int(cluster.now.timestamp() * 1_000)
+    cost = partial(history.cost, use_totals=False)
     for enabled in True, False, True:
         await history.configure(enabled=enabled)
         await run(leaf)
         assert (await history.cost()).enabled is enabled
         await cluster.advance(days=1)
-    found = await history.cost(interval_ms=days(1))
+    found = await cost(interval_ms=days(1))
     assert (len(found.intervals), [gap.reason for gap in found.gaps]) == (2, ["disabled"])
-    found = await history.cost(until_unix_ms=start_ms + hours(1))
+    found = await cost(until_unix_ms=start_ms + hours(1))
     assert (found.total.calls, found.gaps) == (1, ())
     await cluster.advance(days=5)
-    found = await history.cost(since_unix_ms=start_ms)
+    found = await cost(since_unix_ms=start_ms)
     assert (found.total.calls, found.gaps[0].reason) == (1, "expired")
 
 

@@ -32,6 +32,8 @@ class Booking(NamedTuple):
 def book(ctx: Context, tables: TaskTables, task: Task, token: int, bookings: list[Booking]) -> None:
     """Record what a task has cost under a lease. The caller has just taken a revision, which no
     other record of the history may have."""
+    for call, wall_ms, sign in bookings:
+        tables.add_to_totals(ctx, task, call, wall_ms, sign)
     if bookings and tables.recorder is not None:
         calls = [
             call if sign > 0 else call._replace(number=TAKEN_BACK) for call, _, sign in bookings

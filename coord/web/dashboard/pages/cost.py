@@ -6,7 +6,14 @@ from itertools import islice
 from typing import Final
 
 from coord.client import Cost
-from coord.client.history.costs import caveats, dollars, price_text
+from coord.client.history.costs import (
+    caveats,
+    charge_rows,
+    dollars,
+    gap_text,
+    price_text,
+    unknown_text,
+)
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.web.dashboard.charts import bar_chart
 from coord.web.dashboard.run_filter import run_filter
@@ -22,6 +29,7 @@ _PERIODS: Final = {
     "24h": ("24 hours", _HOUR_MS),
     "7d": ("7 days", 6 * _HOUR_MS),
     "30d": ("30 days", 24 * _HOUR_MS),
+    "365d": ("365 days", 10 * 24 * _HOUR_MS),
 }
 _ROWS: Final = 100
 _MAX_CALLS: Final = 200_000
@@ -47,6 +55,7 @@ async def cost(visit: Visit) -> dict[str, object]:
         since_unix_ms=since_ms,
         interval_ms=interval_ms,
         max_calls=_MAX_CALLS,
+        use_totals=True,
     )
     starts = range(since_ms - since_ms % interval_ms, now_ms + 1, interval_ms)
     bars = {start: report.intervals.get(start, Cost()) for start in starts}
@@ -56,6 +65,8 @@ async def cost(visit: Visit) -> dict[str, object]:
         "report": report,
         "caveats": caveats(report),
         "rows": [(key, _link(visit, by, key, filters), one) for key, one in groups],
+        "charges": list(islice(charge_rows(report.charges), 4 * _ROWS + 1)),
+        "max_charges": 4 * _ROWS,
         "chart": bar_chart([one.usd for one in bars.values()], 0.001),
         "columns": [(start, price_text(one)) for start, one in bars.items()],
         "interval_ms": interval_ms,
@@ -65,13 +76,15 @@ async def cost(visit: Visit) -> dict[str, object]:
         "periods": {value: name for value, (name, _) in _PERIODS.items()},
         "dollars": dollars,
         "price_text": price_text,
+        "unknown_text": unknown_text,
+        "gap_text": gap_text,
         "refresh_ms": _REFRESH_MS,
     }
 
 
 def _link(visit: Visit, by: str, key: str, filters: dict[str, str | None]) -> str:
     """Return the page of a run, or that of the most expensive runs in a group, or ""."""
-    if not key or by in ("model", "type"):
+    if key in ("", "(other)") or by in ("model", "type"):
         return ""
     if by in ("run", "task"):
         return visit.url("find", id=key)

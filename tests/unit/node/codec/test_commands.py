@@ -150,6 +150,8 @@ def test_numbers_are_for_ever() -> None:
         "SET_QUEUE_HISTORY": 271,
         "ERASE_RUNS": 272,
         "ERASE": 277,
+        "SET_COST_LABEL": 650,
+        "SUBTRACT_COSTS": 651,
         "PUT_SCHEDULE": 430,
         "PAUSE_SCHEDULE": 431,
         "RESUME_SCHEDULE": 432,

@@ -13,10 +13,14 @@ from coord.core.base.bounds import check_labels, validate_name
 from coord.core.base.names import end_of
 from coord.core.base.request import labels_of
 from coord.core.cluster.state import CALLS_SINCE
+from coord.core.costs.queries import BY_LABEL, TotalsFilter, read_page
+from coord.core.costs.state import cost_tables
+from coord.core.costs.sums import CHARGE_KINDS, Sums
+from coord.core.history.state import history_tables
 from coord.core.state import State
 from coord.core.tasks.attempts.model_calls import CALLS_LEVEL, ReportedCall, is_call
 from coord.core.tasks.records import serial_of, task_id_of
-from coord.node.history.costs import BY_LABEL, GROUPINGS, CostFilter, add_up, find_calls
+from coord.node.history.costs import GROUPINGS, CostFilter, add_up, find_calls
 from coord.node.history.history import History
 from coord.node.history.records import TASK
 from coord.node.history.search import LAST
@@ -24,6 +28,7 @@ from coord.node.history.store import Store
 from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import reads
 from coord.node.rpc.services.context import Backend, checked
+from coord.node.rpc.services.history.cost_plan import Part, Plan, plan_of
 from coord.node.rpc.services.history.messages import gap_messages
 from coord.node.runtime import errors
 from coord.pb import history_pb2 as pb
@@ -33,6 +38,8 @@ _PAGE_BYTES: Final = 2 * 1024 * 1024
 _MAX_QUEUES: Final = 1_000
 # A request for exactly the retention period always starts a little before it.
 _EXPIRY_SLACK_MS: Final = 300_000
+_MAX_SUM: Final = (1 << 64) - 1
+_CHARGE_KINDS: Final = tuple(kind.name.lower() for kind in CHARGE_KINDS)
 _SUMS: Final = tuple(field.name for field in pb.Cost.DESCRIPTOR.fields)
 
 
@@ -64,16 +71,88 @@ async def _get(backend: Backend, call: Call) -> bytes:
         request.omit_descendants,
         _rights_of(backend.rules.caller(call), namespace),
     )
-    since_ms = max(request.since_unix_ms, _start_ms(state, wanted))
-    response = await history.read(partial(_page, request, wanted))
-    response.gaps.extend(_gaps(history, since_ms, wanted.until_ms))
+    plan = plan_of(state, namespace, request, partial(_is_whole, history, wanted))
+    if plan is None:
+        since_ms = max(request.since_unix_ms, _start_ms(state, wanted))
+        response = await history.read(partial(_page, request, wanted))
+        response.gaps.extend(_gaps(history, since_ms, wanted.until_ms))
+    elif plan.part == Part.TOTALS:
+        response = _totals_page(state, request, wanted, plan)
+    else:
+        response = await _planned_page(history, request, wanted, plan)
     response.enabled = history.tables.settings.enabled
     response.restricted = not wanted.may_read(TASK, request.queue)
-    excluded = history.tables.excluded.keys_between((namespace, request.queue), end_of(namespace))
-    for _, queue in islice(excluded, _MAX_QUEUES):
-        if request.queue in ("", queue) and wanted.may_read(TASK, queue):
-            response.excluded_queues.append(queue)
+    response.excluded_queues.extend(_excluded(history, wanted))
     return backend.show(response)
+
+
+def _excluded(history: History, wanted: CostFilter) -> list[str]:
+    namespace = wanted.namespace
+    excluded = history.tables.excluded.keys_between((namespace, wanted.queue), end_of(namespace))
+    queues = [queue for _, queue in islice(excluded, _MAX_QUEUES) if wanted.queue in ("", queue)]
+    return [queue for queue in queues if wanted.may_read(TASK, queue)]
+
+
+def _is_whole(history: History, wanted: CostFilter, since_ms: int, until_ms: int) -> bool:
+    """Return whether the history has all requested calls of a period."""
+    is_kept = history.tables.settings.enabled and since_ms >= history.since_ms
+    return is_kept and not (_excluded(history, wanted) or _gaps(history, since_ms, until_ms))
+
+
+def _totals_page(
+    state: State, request: pb.GetCostRequest, wanted: CostFilter, plan: Plan
+) -> pb.GetCostResponse:
+    what = wanted.namespace, request.by, wanted.queue, wanted.labels, *plan.span()
+    chosen = TotalsFilter(*what, request.interval_ms, plan.epoch, partial(wanted.may_read, TASK))
+    page = read_page(cost_tables(state), chosen, plan.last_row(wanted.namespace))
+    began_ms = max(request.since_unix_ms, history_tables(state).settings.began_wall_ms)
+    if request.since_unix_ms and began_ms < plan.since_ms:
+        page.add_gap("expired", began_ms, plan.since_ms)
+    response = pb.GetCostResponse(from_totals=True)
+    _add_sums(response, page.sums)
+    for reason, (from_ms, to_ms) in page.gaps.items():
+        response.gaps.add(from_unix_ms=from_ms, to_unix_ms=to_ms, reason=reason)
+    if page.last is None:
+        return _continued(response, plan.next_part())
+    _, period, queue, digest = page.last
+    return _continued(response, plan._replace(period=period, queue=queue, digest=digest))
+
+
+async def _planned_page(
+    history: History, request: pb.GetCostRequest, wanted: CostFilter, plan: Plan
+) -> pb.GetCostResponse:
+    """Return a page of a part that the totals leave to the history."""
+    since_ms, until_ms = plan.span()
+    wanted = wanted._replace(since_ms=max(since_ms, history.since_ms), until_ms=until_ms)
+    if plan.part == Part.BEFORE_TOTALS:
+        request.before_revision = min(request.before_revision or LAST, plan.start_revision + 1)
+        until_ms = min(until_ms, plan.start_ms + 1)
+    response = await history.read(partial(_page, request, wanted))
+    for gap in _gaps(history, since_ms, until_ms) if since_ms < until_ms else ():
+        gap.to_unix_ms = min(gap.to_unix_ms, until_ms)
+        response.gaps.append(gap)
+    if response.next_before_revision:
+        response.cursor = plan.cursor()
+        return response
+    return _continued(response, plan.next_part())
+
+
+def _continued(response: pb.GetCostResponse, plan: Plan | None) -> pb.GetCostResponse:
+    if plan is not None:
+        response.cursor, response.next_before_revision = plan.cursor(), LAST
+    return response
+
+
+def _add_sums(response: pb.GetCostResponse, sums: Sums) -> None:
+    for (key, start_ms, budget), exact in sums.items():
+        amounts = [min(amount, _MAX_SUM) for amount in exact]
+        if budget:
+            for kind, amount in zip(_CHARGE_KINDS, amounts, strict=True):
+                if amount:
+                    response.charges.add(key=key, budget=budget, kind=kind, amount=amount)
+        elif any(amounts):
+            groups = response.groups if amounts[0] else response.rejected_groups
+            groups.add(key=key, unix_ms=start_ms, cost=dict(zip(_SUMS, amounts, strict=True)))
 
 
 def _check(request: pb.GetCostRequest) -> None:
@@ -118,8 +197,7 @@ def _page(request: pb.GetCostRequest, wanted: CostFilter, store: Store) -> pb.Ge
                     unix_ms=report.at_ms,
                 )
         return response
-    for (key, start_ms), sums in add_up(reports, wanted, request.by, request.interval_ms).items():
-        response.groups.add(key=key, unix_ms=start_ms, cost=dict(zip(_SUMS, sums, strict=True)))
+    _add_sums(response, add_up(reports, wanted, request.by, request.interval_ms))
     return response
 
 

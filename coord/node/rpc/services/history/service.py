@@ -13,6 +13,7 @@ from coord.core.base.names import end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import labels_of
+from coord.core.costs.state import cost_tables
 from coord.core.explain.blockers import sees
 from coord.core.history.state import HISTORY_LEVEL
 from coord.core.state import State
@@ -148,7 +149,7 @@ class HistoryService:
     async def status(self, call: Call) -> bytes:
         """Return the settings, and the state of this node's history."""
         call.parse(pb.HistoryStatusRequest)
-        await self._read(call)
+        totals = cost_tables(await self._read(call))
         history, namespace = self._history, call.namespace
         await history.flush()
         settings, caller = history.tables.settings, self._backend.rules.caller(call)
@@ -162,6 +163,7 @@ class HistoryService:
             value_bytes=history.value_bytes,
             gaps=gap_messages(history.gaps),
             problem=history.problem,
+            cost_labels=[label for label, _ in totals.tracked(namespace)],
         )
         return self._backend.show(response)
 

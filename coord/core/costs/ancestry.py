@@ -11,11 +11,12 @@ from coord.core.state import State
 from coord.core.tasks.labels import MAILBOX_LABEL, SCHEDULE_LABEL
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.workflows.state.tables import flow_tables
-from coord.node.history.records import TASK, WORKFLOW
 
+TASK: Final = "task"
+WORKFLOW: Final = "workflow"
 _MAX_DEPTH: Final = 100
 # Children do not inherit these, but their calls are part of what an agent or a schedule costs.
-_PASSED_DOWN: Final = (MAILBOX_LABEL, SCHEDULE_LABEL)
+PASSED_DOWN: Final = (MAILBOX_LABEL, SCHEDULE_LABEL)
 
 
 class Ancestor(NamedTuple):
@@ -37,7 +38,7 @@ def ancestry_of(state: State, task: Task) -> tuple[list[Ancestor], Labels]:
             ancestors.append(Ancestor(TASK, one.task_id, one.queue[1]))
             around = 0 if one.flow is None else one.flow.workflow
             for key, value in one.labels:
-                if key in _PASSED_DOWN:
+                if key in PASSED_DOWN:
                     labels.setdefault(key, value)
         elif (workflow := flows.workflows.get(serial)) is not None:
             name = flows.stored(workflow).definition.name

@@ -1,0 +1,1 @@
+"""The cost totals: hourly sums of model calls and budget charges, which outlast the run history."""
