@@ -21,6 +21,7 @@ from coord.core.state import State
 from coord.node.codec.values import plain_of, ref_unpacker
 from coord.node.history.blocks import heads_in
 from coord.node.history.catalog import Gap
+from coord.node.history.chunks import check
 from coord.node.history.history import History
 from coord.node.history.pages import Page, PageReader, Wanted
 from coord.node.history.records import HELD, Copied, DamagedError, unsealed
@@ -79,7 +80,7 @@ def items_of_store(
     read: Callable[[Sequence[bytes]], Sequence[bytes | None]],
 ) -> Iterator[bytes]:
     """The blocking form of `ArchiveWriter.items`, for a store that is up to date with `state`."""
-    start, reader = _start_of(state), PageReader()
+    start, reader = _start_of(state), PageReader(keeps_all=True)
     yield _START + msgpack.packb(start)
     wanted = Wanted(start.wall_ms - start.retention_ms, _NEVER, start.revision)
     while True:
@@ -105,7 +106,7 @@ class ArchiveWriter:
         returns an empty form for a lost value. Raises CallError."""
         yield [_START + msgpack.packb(self._start)]
         wanted = Wanted(self._history.since_ms, _NEVER, self._start.revision)
-        reader, now = PageReader(), asyncio.get_running_loop().time
+        reader, now = PageReader(keeps_all=True), asyncio.get_running_loop().time
         while True:
             began = now()
             try:
@@ -174,6 +175,7 @@ class ArchiveReader:
             return start
         if kind == _PAGE and self.runs is not None and not (self._awaited or self._is_complete):
             page = Page.decode(body)
+            check(page.chunks)
             self.runs += sum([self._runs_in(one) for one in reversed(page.records)])
             self.gaps.update(page.gaps)
             self._is_complete = not page.records
@@ -204,8 +206,11 @@ class ArchiveReader:
 
 def _merge(store: Store, page: Page) -> None:
     """The store decides what is listed: a record may have been superseded during the backup."""
+    records = [one._replace(is_listed=bool(one.row[8])) for one in page.records]
     try:
-        store.merge([one._replace(is_listed=bool(one.row[8])) for one in page.records])
+        store.merge(records, page.chunks)
+    except LookupError as error:
+        raise DamagedError(str(error)) from error
     except ERRORS as error:
         raise OSError(0, f"run history: {error}") from error
 

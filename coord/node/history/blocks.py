@@ -13,6 +13,7 @@ from typing import Any, Final
 from coord.common.records import NamedTuple
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
+from coord.node.history.consumers import tenant_of
 from coord.node.history.records import Head, LeaseEnd
 
 MAX_TASKS: Final = 64
@@ -33,6 +34,7 @@ class Block(NamedTuple):
     first: Head
     members: list[Member]
     bodies: list[tuple[Value, Value, str]]
+    task: Task  # the first one
 
     def stored_head(self) -> tuple[Head, list[Member]]:
         """Return the head to store. Its shared part says nothing about one task, which may be
@@ -59,7 +61,14 @@ def blocks_of(completions: list[Completion], wall_ms: int, now_ms: int) -> Itera
     block, shared, next_revision, first_serial, room = None, None, 0, 0, 0
     for task, worker, since_ms, payload in completions:
         serial, started_ms = task.serial, wall_ms - now_ms + since_ms
-        common = (task.queue, task.type, task.labels, task.attempt, worker)
+        common = (
+            task.queue,
+            task.type,
+            task.labels,
+            task.attempt,
+            worker,
+            task.needs and tenant_of(task),
+        )
         if not (
             room
             and task.mod_revision == next_revision
@@ -68,7 +77,7 @@ def blocks_of(completions: list[Completion], wall_ms: int, now_ms: int) -> Itera
         ):
             if block is not None:
                 yield block
-            block = Block(_head_of(task, worker, started_ms), [], [])
+            block = Block(_head_of(task, worker, started_ms), [], [], task)
             shared, next_revision, first_serial, room = common, task.mod_revision, serial, MAX_TASKS
             members, bodies = block.members, block.bodies
         members.append((serial, task.submitted_wall_ms, task.token, started_ms))

@@ -10,7 +10,7 @@ import msgpack
 import structlog
 
 from coord.core.base.request import Event
-from coord.core.base.values import Ref, Value
+from coord.core.base.values import Ref, Value, ref_of
 from coord.core.costs.ancestry import ancestry_of
 from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
@@ -27,8 +27,16 @@ from coord.node.codec.values import ref_packer
 from coord.node.history import workflows
 from coord.node.history.blocks import Completion, blocks_of, is_plain
 from coord.node.history.catalog import Gap, GapReason
+from coord.node.history.consumers import term_of_run, term_of_task
 from coord.node.history.records import HELD, TASK, WORKFLOW, Calls, Head, Row, sealed
-from coord.node.history.terms import CALLS, correction_term, label_terms, run_terms, term
+from coord.node.history.terms import (
+    CALLS,
+    CONVERSATION,
+    correction_term,
+    label_terms,
+    run_terms,
+    term,
+)
 from coord.node.history.values import HeldValues
 
 MAX_QUEUED_BYTES: Final = 32 * 1024 * 1024
@@ -42,6 +50,8 @@ _SUCCESS: Final = Result.SUCCESS
 _CHANGED: Final = WorkflowEvent.CHANGED
 _TOKEN: Final = 2  # positions in a `LeaseEnd`
 _OUTCOME: Final = 5
+_CHAT_LABEL: Final = "coord_chat"  # the SDK's, on each turn of a chat
+_SESSION_STEP: Final = "session."  # starts the steps in which adapters load a conversation
 _SUCCESSORS_LEVEL: Final = 10  # older nodes could not read a copy of a record with that field
 
 log = structlog.get_logger("coord.history")
@@ -191,6 +201,9 @@ class Capture:
     def _note_turn(self, task: Task, state: Value) -> None:
         if any(entry.input for entry in self._journal.entries.of(task.serial)):
             times, steps = (task.submitted_wall_ms, self._ctx.wall_ms), self._steps_of(task.serial)
+            # The restart is about to put a large state into the value store.
+            if isinstance(state, bytes) and self._ctx.refs.converts(state):
+                state = ref_of(state)
             self._turns[task.token] = (
                 ("", task.type, task.labels, "", *times, task.attempt),
                 (task.payload, state, "", steps, None, None, task.options.payload_form),
@@ -200,13 +213,17 @@ class Capture:
         assert self._ended is not None
         (task, revision, error, end), self._ended = self._ended, None
         namespace, queue = task.queue
-        terms = [term(namespace, "queue", queue)]
+        terms = [term(namespace, "queue", queue), term_of_task(self._state, task)]
         if task.flow is not None:
             terms += workflows.terms_within(self._flows, task.flow.workflow)
         rest, body = self._turns.pop(end[_TOKEN], ((), None))
         head: tuple[Any, ...] = (revision, task.serial, namespace, queue, end, *rest)
         if body is not None:
-            terms += [term(namespace, "turns"), *label_terms(namespace, Head(*head).labels)]
+            terms += [
+                CONVERSATION,
+                term(namespace, "turns"),
+                *label_terms(namespace, Head(*head).labels),
+            ]
         key = revision, task.serial, self._ctx.wall_ms
         self._add_row(key, " ".join(terms), error, head, body, ())
 
@@ -224,7 +241,7 @@ class Capture:
             terms.append(correction_term(namespace, task.serial, token))
         key = ctx.revision, task.serial, namespace, queue
         head = Calls(*key, task.type, labels, token, ctx.wall_ms, ancestors[-1], calls)
-        self._add(head, " ".join(terms), "", None)
+        self._add(head, " ".join([*terms, term_of_task(self._state, task)]), "", None)
 
     def _add_task(self, task: Task) -> None:
         ended, self._ended = self._ended, None
@@ -262,13 +279,24 @@ class Capture:
         if task.journal_size or task.spending is not None or flow is not None or successor:
             given = None if flow is None else workflows.input_of(self._state, task)
             body += (self._steps_of(serial), _spending_of(task), given, task.options.payload_form)
+        if task.journal_size and flow is None and self._is_turn(task):
+            terms += f" {CONVERSATION}"
+        terms += f" {term_of_task(self._state, task)}"
         self._add(head, terms, error, (*body, successor) if successor else body)
+
+    def _is_turn(self, task: Task) -> bool:
+        """Return whether a task is likely to repeat the text of earlier ones."""
+        entries = self._journal.entries.of(task.serial)
+        return any(name == _CHAT_LABEL for name, _ in task.labels) or any(
+            entry.input or entry.key.startswith(_SESSION_STEP) for entry in entries
+        )
 
     def _add_blocks(self, completions: list[Completion]) -> None:
         wall_ms = self._ctx.wall_ms
         for block in blocks_of(completions, wall_ms, self._ctx.now_ms):
-            first, members, bodies = block
+            first, members, bodies, task = block
             terms = run_terms(first.namespace, first.queue, TASK, first.type, first.state)
+            terms += f" {term_of_task(self._state, task)}"
             if first.labels:
                 terms = " ".join([terms, *label_terms(first.namespace, first.labels)])
             if len(members) == 1:
@@ -288,6 +316,7 @@ class Capture:
         terms = [
             run_terms(namespace, "", WORKFLOW, info.name, ended),
             term(namespace, WORKFLOW, info.id),
+            term_of_run(state, workflow.serial),
             *label_terms(namespace, labels),
             *[term(namespace, "uses", queue) for queue in queues],
             *workflows.terms_within(flows, workflow.serial),

@@ -3,7 +3,7 @@ segment stores it, in the same transaction as its records."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import astuple, field
 from enum import StrEnum
 from typing import Final
@@ -23,13 +23,17 @@ class GapReason(StrEnum):
     SNAPSHOT = "snapshot"  # the node did not apply their entries
     DISABLED = "disabled"
     EVICTED = "evicted"
+    THINNED = "thinned"  # only the largest consumers were evicted; users see EVICTED
     OVERLOAD = "overload"
     DAMAGED = "damaged"
     WRITE_FAILED = "write_failed"
     ERASURE = "erasure"  # the node has missed erasures that are no longer listed
 
 
-FILLABLE: Final = frozenset(GapReason) - {GapReason.DISABLED, GapReason.EVICTED}
+_EVICTIONS: Final = (GapReason.EVICTED, GapReason.THINNED)
+_INHERITED: Final = (GapReason.DISABLED, GapReason.THINNED)  # other members lack the same runs
+
+FILLABLE: Final = frozenset(GapReason) - {GapReason.DISABLED, *_EVICTIONS}
 """The reasons of the gaps that a node fills from its peers."""
 
 
@@ -41,6 +45,16 @@ class Gap(NamedTuple):
     to_ms: int
     reason: str
     revision: int = 0
+
+
+def as_reported(gaps: Sequence[Gap]) -> list[Gap]:
+    """Return gaps as users see them: all evictions make up one."""
+    evicted = [gap for gap in gaps if gap.reason in _EVICTIONS]
+    rest = [gap for gap in gaps if gap.reason not in _EVICTIONS]
+    if evicted:
+        period = min([gap.from_ms for gap in evicted]), max([gap.to_ms for gap in evicted])
+        rest.append(Gap(*period, str(GapReason.EVICTED)))
+    return sorted(rest)
 
 
 def outside(gaps: Iterable[Gap], periods: Iterable[Gap]) -> list[Gap]:
@@ -84,7 +98,7 @@ class Catalog:
         self.losses += reason in FILLABLE
         for old in [gap for gap in self.gaps if gap.reason == reason]:
             is_near = from_ms - _JOINED_MS <= old.to_ms and old.from_ms <= to_ms + _JOINED_MS
-            if is_near or reason == GapReason.EVICTED:
+            if is_near or reason in _EVICTIONS:
                 self.gaps.remove(old)
                 from_ms, to_ms = min(from_ms, old.from_ms), max(to_ms, old.to_ms)
         self.gaps = sorted([*self.gaps, Gap(from_ms, to_ms, str(reason))])
@@ -94,7 +108,7 @@ class Catalog:
 
     def close_gap(self, period: Gap, lacking: list[Gap]) -> None:
         """Record that a period was copied from a store that has the gaps `lacking`."""
-        pauses = [gap for gap in lacking if gap.reason == GapReason.DISABLED]
+        pauses = [gap for gap in lacking if gap.reason in _INHERITED]
         filled = outside([period], [gap for gap in lacking if gap not in pauses])
         rest = outside([gap for gap in self.gaps if gap.reason in FILLABLE], filled)
         self.gaps = sorted(rest + [gap for gap in self.gaps if gap.reason not in FILLABLE])

@@ -91,7 +91,7 @@ class Copier:
     def _to_copy(self, peer_id: str) -> list[Gap]:
         """Return the periods to ask a peer for. Runs older than evicted ones would not fit."""
         history = self._history
-        gaps, is_current = history.gaps, history.usage.losses == self._losses
+        gaps, is_current = history.usage.gaps, history.usage.losses == self._losses
         evicted = [gap.to_ms for gap in gaps if gap.reason == GapReason.EVICTED]
         too_old = Gap(0, max([history.since_ms - 1, *evicted]), GapReason.EVICTED)
         exhausted = self._exhausted.get(peer_id, []) if is_current else []

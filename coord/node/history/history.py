@@ -15,8 +15,9 @@ from typing import Any, Final, TypeVar
 from coord.core.base.request import Event
 from coord.core.history.state import Erasure, HistorySettings, HistoryTables, history_tables
 from coord.node.history.capture import Capture
-from coord.node.history.catalog import Gap
+from coord.node.history.catalog import Gap, as_reported
 from coord.node.history.pages import Page
+from coord.node.history.sharing import SHARING_LEVEL, Sharer
 from coord.node.history.store import ERRORS, Batch, Store, Usage
 from coord.node.history.values import HeldValues
 from coord.node.runtime import errors
@@ -55,9 +56,10 @@ class History(Part):
         self._store = Store(directory)
         self._values = HeldValues(machine.values)
         self._capture = Capture(machine.state, self._values)
+        self._sharer = Sharer(machine.values, self._run_sharing)
         self._thread: DiskThread | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._jobs = self._gaps_in_writes = 0
+        self._jobs = self._sharing_jobs = self._gaps_in_writes = 0
         self._settings = HistorySettings()  # of the last batch
         self.usage = Usage()
         # Until the store is loaded, it is unknown which values it refers to.
@@ -88,7 +90,7 @@ class History(Part):
     def gaps(self) -> list[Gap]:
         """The gaps within the retention period."""
         since_ms = self.since_ms
-        return [gap for gap in self.usage.gaps if gap.to_ms >= since_ms]
+        return [gap for gap in as_reported(self.usage.gaps) if gap.to_ms >= since_ms]
 
     @property
     def has_unwritten_gaps(self) -> bool:
@@ -121,6 +123,7 @@ class History(Part):
         """Write what is left, and close the store. Idempotent."""
         if self._timer is not None:
             self._timer.cancel()
+        await self._sharer.stop()
         if self._in_memory:
             self._store.close()
         elif (thread := self._thread) is not None:
@@ -136,7 +139,7 @@ class History(Part):
         if self._in_memory:  # there is no tick
             is_due = capture.row_bytes >= _MEMORY_BATCH_BYTES or self._allowed_bytes() < 0
         else:
-            is_due = capture.row_bytes >= _BATCH_BYTES and not self._jobs
+            is_due = capture.row_bytes >= _BATCH_BYTES and self._jobs <= self._sharing_jobs
         if is_due:
             self._flush(evict=True)
 
@@ -213,7 +216,8 @@ class History(Part):
         must_shrink = usage.records and (
             usage.oldest_ms < self.since_ms or usage.database_bytes > self._allowed_bytes()
         )
-        if not self._jobs and (must_shrink or self._has_news):
+        is_idle = self._jobs <= self._sharing_jobs
+        if is_idle and (must_shrink or self._has_news):
             self._flush(evict=True)
 
     def _flush(self, *, sync: bool = False, evict: bool = False) -> None:
@@ -230,6 +234,11 @@ class History(Part):
         batch.erasures = self._erasures(_ERASURES_AT_ONCE)
         if evict:
             batch.allowed_bytes, batch.now_ms = self._allowed_bytes(), self._wall_ms()
+            # Moving the runs of smaller consumers needs disk space, and older builds could not
+            # complete a move that a crash has interrupted.
+            has_space = self._spare_bytes() >= self._settings.budget_bytes // 8
+            if state.level >= SHARING_LEVEL and (has_space or self._in_memory):
+                batch.adopted = self._machine.values.adopted
         held = b"".join([row[7] for row in rows])
 
         def written(segment: int | None) -> None:
@@ -241,6 +250,15 @@ class History(Part):
                 self._values.release(held)
 
         return self._run(lambda: self._store.write(batch), written)
+
+    def _run_sharing(self, job: Callable[[Store], T]) -> asyncio.Future[T]:
+        """A backlog of these jobs must not keep the ticks from writing and evicting."""
+
+        def ended(_: object) -> None:
+            self._sharing_jobs -= 1
+
+        self._sharing_jobs += 1
+        return self._run(lambda: job(self._store), ended)
 
     def _run(
         self, job: Callable[[], T], then: Callable[[T | None], None] | None = None
@@ -268,6 +286,8 @@ class History(Part):
                 then(result)
             for segment, held in changed.items():
                 self._values.replace(segment, held)
+            if usage.has_unshared and self._is_open and self._machine.state.level >= SHARING_LEVEL:
+                self._sharer.start()
             if error is not None and not future.done():
                 future.set_exception(error)
             elif not future.done():

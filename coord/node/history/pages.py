@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgpack
 
 from coord.common.records import NamedTuple
 from coord.node.history.catalog import Gap
+from coord.node.history.chunks import Chunks
 from coord.node.history.records import Copied, sealed, unsealed
 from coord.node.history.segment import Segment
+from coord.node.history.shared_bodies import root_of
 from coord.node.history.store import Store
+from coord.node.history.terms import CONVERSATION
 
 _PAGE_ROWS: Final = 1_000
 _PAGE_BYTES: Final = 512 * 1024
 _PAGE_VALUE_BYTES: Final = 8 * 1024 * 1024
+_PAGE_CHUNKS: Final = 4_096  # of up to 1 KiB; a single record may have more
+_MAX_REMEMBERED_CHUNKS: Final = 250_000
 _WINDOW_ROWS: Final = 30_000  # whose terms are kept in memory
 _DIGITS: Final = "0123456789abcdef"
 
@@ -31,7 +36,7 @@ class Wanted(NamedTuple):
 class Page(NamedTuple):
     """Records in ascending order, with the `epoch`, the last erasure and the gaps of their store.
     The next page ends at the revision `last`, unless that is 0. No further page has a record from
-    after `rest_ms`."""
+    after `rest_ms`. `chunks` are those that the records use."""
 
     epoch: int
     erased: int
@@ -39,10 +44,11 @@ class Page(NamedTuple):
     records: Sequence[Copied] = ()
     last: int = 0
     rest_ms: int = 0
+    chunks: Mapping[bytes, bytes] = {}
 
     def encode(self) -> bytes:
         """Return the form in which the page is sent."""
-        return sealed(msgpack.packb(self))
+        return sealed(msgpack.packb(self if self.chunks else self[:-1]))  # as older builds do
 
     @staticmethod
     def decode(data: bytes) -> Page:
@@ -56,7 +62,7 @@ class Page(NamedTuple):
         another history or was read before an erasure that the store has applied."""
         if self.epoch != store.epoch or self.erased < store.usage.erased:
             return False
-        store.merge(self.records)
+        store.merge(self.records, self.chunks)
         return True
 
 
@@ -64,9 +70,13 @@ class PageReader:
     """Reads the pages of one store.
 
     Only a segment's index has the terms of its records, and finding them takes a scan of it. One
-    scan therefore serves many pages, and runs in steps so that writes need not wait for it."""
+    scan therefore serves many pages, and runs in steps so that writes need not wait for it.
 
-    def __init__(self) -> None:
+    For a receiver that `keeps_all` pages, a page omits the chunks that earlier ones had."""
+
+    def __init__(self, *, keeps_all: bool = False) -> None:
+        self._keeps_all = keeps_all
+        self._sent: set[bytes] = set()
         self._terms: dict[int, str] = {}  # by revision
         self._number = 0  # of their segment
         self._unscanned = ""
@@ -89,14 +99,29 @@ class PageReader:
                 return None
             if revisions:
                 records = store.attempt(extent, self._records, extent.number, segment, revisions)
-                if not records:
+                found = records and store.attempt(extent, self._with_chunks, segment, records)
+                if not found:
                     return None
+                records, chunks = found
+                store.unshared_pages += any(r[7] and CONVERSATION in r[3] for r, _, _ in records)
                 last = records[0].row[0] - 1
                 rest_ms = max([segment.latest_ms(last), *[older.last_ms for older, _ in segments]])
                 self._expected, self._range = wanted._replace(last=last), (first, last)
-                return page._replace(records=records, last=last, rest_ms=rest_ms)
+                return page._replace(records=records, last=last, rest_ms=rest_ms, chunks=chunks)
         self._terms = {}
         return page
+
+    def _with_chunks(self, segment: Segment, records: list[Copied]) -> tuple[list[Copied], Chunks]:
+        """Return the newest records whose chunks fit a page, and those chunks."""
+        if len(self._sent) > _MAX_REMEMBERED_CHUNKS:
+            self._sent.clear()
+        while True:
+            roots = filter(None, [root_of(one.row[6]) for one in records])
+            most = _PAGE_CHUNKS if len(records) > 1 else 1 << 62
+            if (chunks := segment.chunks.collect(roots, self._sent, most)) is not None:
+                self._sent.update(chunks if self._keeps_all else ())
+                return records, chunks
+            records = records[-max(1, len(records) // 4) :]
 
     def _records(self, number: int, segment: Segment, revisions: list[int]) -> list[Copied]:
         if number != self._number or not self._terms.keys() >= set(revisions):

@@ -20,6 +20,8 @@ from coord.common.records import NamedTuple
 from coord.core.history.state import Erasure
 from coord.core.tasks.records import serial_of
 from coord.node.history.blocks import REACH, heads_in, without
+from coord.node.history.chunk_table import FORMAT_WITH_CHUNKS, ChunkTable
+from coord.node.history.chunks import joined
 from coord.node.history.records import (
     HELD,
     Calls,
@@ -30,7 +32,8 @@ from coord.node.history.records import (
     sealed,
     unsealed,
 )
-from coord.node.history.terms import CALLS, erasure_query, error_terms
+from coord.node.history.shared_bodies import restored
+from coord.node.history.terms import CALLS, CONVERSATION, erasure_query, error_terms
 
 _FORMAT: Final = 2
 _PAGE_BYTES: Final = 4_096
@@ -86,11 +89,13 @@ class Conditions(NamedTuple):
 
 
 class Segment:
-    """An open database. Without a `path`, it is in memory."""
+    """An open database. Without a `path`, it is in memory. `version` grows with each
+    transaction. Turns from the revision `unshared_from` on may be unshared; 0 means none."""
 
     def __init__(self, path: Path | None, *, create: bool) -> None:
-        self.size_bytes = 0
-        self._path = path
+        self.size_bytes = self.version = 0
+        self.unshared_from = 0 if create else 1
+        self.path = path
         if path is not None and create:
             path.touch(0o600)
         # A cached statement would keep copies of the rows that it was last given.
@@ -103,6 +108,7 @@ class Segment:
             cached_statements=0,
         )
         self._db.text_factory = bytes
+        self.db, self.chunks = self._db, ChunkTable(self._db)
         try:
             self._prepare(_SETTINGS + (_SCHEMA if create else ""))
         except BaseException:
@@ -111,7 +117,7 @@ class Segment:
 
     def _prepare(self, script: str) -> None:
         self._db.executescript(script)
-        if self._one("PRAGMA user_version") != _FORMAT:
+        if self._one("PRAGMA user_version") not in (_FORMAT, FORMAT_WITH_CHUNKS):
             raise DamagedError("it has an unknown format")
         self._measure()
 
@@ -125,6 +131,7 @@ class Segment:
     @contextmanager
     def transaction(self) -> Iterator[None]:
         """Make the changes in the block atomic."""
+        self.version += 1
         self._db.execute("BEGIN")
         try:
             yield
@@ -156,6 +163,8 @@ class Segment:
             words += (revision, f"{terms} {error_terms(search)}" if search else terms)
             if entries:
                 held += (revision, bytearray(entries))
+                if CONVERSATION in terms:
+                    self.unshared_from = min(self.unshared_from or revision, revision)
         self._insert("records", 9, records)
         self._insert("terms (rowid, words)", 2, words)
         self._insert("held", 2, held)
@@ -166,6 +175,17 @@ class Segment:
                 max_ms = max(max_ms, excluded.max_ms)
         """
         self._db.execute(batch, (rows[-1][0], rows[0][0], min(times), max(times)))
+
+    def replace_bodies(self, bodies: Mapping[int, bytes]) -> None:
+        """Give records, by revision, bodies that refer to no values. Shrinking the rows in place
+        would leave their pages mostly empty."""
+        db, these = self._db, f"WHERE revision IN {_set(bodies)}"
+        db.execute(f"CREATE TEMP TABLE moved AS SELECT * FROM records {these}")
+        db.executemany("UPDATE moved SET body = ?2 WHERE revision = ?1", bodies.items())
+        db.execute(f"DELETE FROM held {these}")
+        db.execute(f"DELETE FROM records {these}")
+        db.execute("INSERT INTO records SELECT * FROM moved")
+        db.execute("DROP TABLE moved")
 
     def keep_newest(self, serials: Iterable[int], newer: set[int]) -> None:
         """List only the newest record of each of these runs, and none of those in `newer`. Add the
@@ -242,8 +262,8 @@ class Segment:
         """Rewrite the database. Deleting a row overwrites it, but not the copies that SQLite left
         behind when it moved the row between pages. Raises OSError if the disk would fill up."""
         needed = 2 * self.size_bytes + _RESERVE_BYTES  # for a temporary copy, and SQLite's log
-        if self._path is not None and shutil.disk_usage(self._path).free < needed:
-            raise OSError(f"rewriting {self._path} needs {needed >> 20:,} MiB of free disk space")
+        if self.path is not None and shutil.disk_usage(self.path).free < needed:
+            raise OSError(f"rewriting {self.path} needs {needed >> 20:,} MiB of free disk space")
         place = "FILE" if self.size_bytes > _MAX_COPIED_IN_MEMORY else "MEMORY"
         try:
             self.seal()
@@ -284,6 +304,21 @@ class Segment:
         if len(entries) % HELD.size:
             raise DamagedError("a list of values is incomplete")
         return entries
+
+    def unshared(self, most: int) -> list[tuple[int, bytes]]:
+        """Return the next turns that refer to values, each with its `HELD` entries."""
+        query = """
+            SELECT group_concat(revision || ' ' || hex(entries)) FROM (
+                SELECT revision, entries FROM terms CROSS JOIN held ON revision = terms.rowid
+                WHERE terms MATCH ? AND terms.rowid >= ? ORDER BY terms.rowid LIMIT ?
+            )
+        """
+        return sorted(_numbered(self._one(query, CONVERSATION, self.unshared_from, most)))
+
+    @property
+    def unused_bytes(self) -> int:
+        """The size of the free pages."""
+        return int(self._one("PRAGMA freelist_count")) * _PAGE_BYTES
 
     def earlier_errors(self, serials: Iterable[int]) -> list[tuple[int, bytes]]:
         """Return the serial and the error of each record of these runs."""
@@ -386,6 +421,9 @@ class Segment:
         """
         first, span, stored = self._row(query, revision)
         body = unsealed(_blob(stored))
+        if isinstance(body, dict):  # see `coord.node.history.shared_bodies`
+            root, rest = body.popitem()
+            body = restored(rest, joined(root, self.chunks.collect([root]) or {}))
         index = revision - first
         if index >= (len(body) if span else 1):
             raise DamagedError("a record is missing")
@@ -484,6 +522,7 @@ class Segment:
 
     def _measure(self) -> None:
         self.size_bytes = self._one("PRAGMA page_count") * _PAGE_BYTES
+        self.chunks.exists = self.chunks.exists or self._one("PRAGMA user_version") != _FORMAT
 
 
 def is_damage(error: Exception) -> bool:

@@ -1,14 +1,17 @@
 """The history on one node's disk: a ring of segments. Blocking; one thread at a time uses it.
 
 New records go to the newest segment, and space is freed by deleting the oldest. That needs no free
-space and no work for each record, and damage costs one segment. Whatever is lost becomes a gap."""
+space and no work for each record, and damage costs one segment. At the budget, the records of
+smaller consumers first move to the preceding segment. Whatever is lost becomes a gap."""
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -18,17 +21,27 @@ from coord.common.records import NamedTuple, dataclass
 from coord.core.history.state import Erasure, HistorySettings
 from coord.core.tasks.records import serial_of
 from coord.node.history.catalog import Catalog, Extent, Gap, GapReason
+from coord.node.history.chunks import Chunks
 from coord.node.history.erasing import callers, children, groups, in_namespace, matching
-from coord.node.history.records import HELD, Copied, DamagedError, Row
+from coord.node.history.eviction import Census, Eviction
+from coord.node.history.records import Copied, DamagedError, Row
 from coord.node.history.segment import Segment, is_damage
+from coord.node.history.shared_bodies import root_of
 from coord.node.history.terms import folded
-from coord.node.history.values import MIN_VALUE_BYTES
+from coord.node.history.thinning import checked_bounds, copy_others
+from coord.node.history.values import counted_bytes
 
 T = TypeVar("T")
 
 ERRORS: Final = (sqlite3.Error, OSError, DamagedError, UnicodeDecodeError)
 _SEGMENTS: Final = 16  # that share the budget, and the retention period
+_LARGE_SEGMENT_BYTES: Final = 128 * 1024 * 1024  # larger ones take too long to thin
+_MAX_SEGMENTS: Final = 128  # that share a large budget
 _SEGMENTS_OF_LIVE_VALUES: Final = 32  # that share the values, if the state has more than the budget
+_MIN_SHARED_BYTES: Final = 8 * 1024 * 1024  # of a segment, as the next one repeats its text
+# After this much work, a write leaves the eviction to the next one.
+_MAX_MOVED_BYTES: Final = 16 * 1024 * 1024
+_MAX_MEASURED_BYTES: Final = 128 * 1024 * 1024
 _MAX_SEARCHED_BYTES: Final = 32_768  # of the errors of one run, the newest first
 
 log = structlog.get_logger("coord.history")
@@ -37,7 +50,8 @@ log = structlog.get_logger("coord.history")
 @dataclass(slots=True)
 class Batch:
     """What has happened up to `revision`. `erasures` come with their revisions. `sync` makes the
-    store durable. With `allowed_bytes` for the databases, it also evicts, as of `now_ms`."""
+    store durable. With `allowed_bytes` for the databases, it also evicts, as of `now_ms`. If it
+    has the keys of the `adopted` values, the largest consumers are evicted first."""
 
     settings: HistorySettings
     revision: int
@@ -48,6 +62,7 @@ class Batch:
     sync: bool = False
     allowed_bytes: int | None = None
     now_ms: int = 0
+    adopted: Container[bytes] | None = None
 
 
 class Usage(NamedTuple):
@@ -62,11 +77,13 @@ class Usage(NamedTuple):
     problem: str = ""
     revision: int = 0
     losses: int = 0  # see `Catalog`
+    has_unshared: bool = False  # see `coord.node.history.sharing`
 
 
 class Store:
     """The segments in `directory`, or in memory. `changed` has all `HELD` entries of each segment
-    that was loaded, has lost records or was deleted, until the caller clears it."""
+    that was loaded, has lost records or was deleted, until the caller clears it. `unshared_pages`
+    counts the pages that were read with turns that still refer to whole values."""
 
     def __init__(self, directory: Path | None) -> None:
         self._directory = directory
@@ -78,6 +95,8 @@ class Store:
         self._saved = b""  # the catalog, as the newest segment has it
         self._settings = HistorySettings()  # of the last batch
         self._before_gap = 0  # the segment that a snapshot has ended, so that copies fit after it
+        self._census = Census()
+        self.unshared_pages = 0
         self.changed: dict[int, bytes] = {}
 
     @property
@@ -98,6 +117,7 @@ class Store:
             self._problem,
             catalog.revision,
             catalog.losses,
+            any(segment.unshared_from for _, segment in self.newest_first()),
         )
 
     def load(self) -> None:
@@ -122,6 +142,15 @@ class Store:
                 self._drop(extent, GapReason.DAMAGED)
         for number in self._segments.keys() - {extent.number for extent in self._catalog.extents}:
             self._delete(number)
+        last = self._catalog.revision
+        bounds = [
+            (extent, self.attempt(extent, checked_bounds, segment, extent, last))
+            for extent, segment in self.newest_first()
+        ]
+        for (newer, own), (_, before) in pairwise(bounds):
+            if own and before and 0 < own[0] <= before[1]:  # `_thin` was interrupted at its end
+                self._catalog.extents.remove(newer)
+                self._delete(newer.number)
 
     def close(self) -> None:
         """Close all segments."""
@@ -228,6 +257,8 @@ class Store:
             extents[-1] = before
             raise
         self._saved = stored
+        if before.number in self.changed:
+            self.changed[before.number] += b"".join([row[7] for row in rows])
         return before.number
 
     def _combine(self, rows: list[Row]) -> tuple[dict[int, bytes], set[int]]:
@@ -255,8 +286,11 @@ class Store:
         return searched, {row[0] for row in rows if newest.get(row[1]) != row[0]}
 
     def _is_complete(self, extent: Extent, span_ms: int, settings: HistorySettings) -> bool:
-        size = self._segments[extent.number].size_bytes
-        share = settings.budget_bytes // _SEGMENTS
+        segment, budget = self._segments[extent.number], settings.budget_bytes
+        share = min(budget // _SEGMENTS, max(_LARGE_SEGMENT_BYTES, budget // _MAX_SEGMENTS))
+        if share < _MIN_SHARED_BYTES and segment.chunks.exists:
+            share = min(_MIN_SHARED_BYTES, budget // 4)
+        size = segment.size_bytes
         all_values = sum([one.value_bytes for one in self._catalog.extents])
         return extent.records > 0 and (
             size >= share
@@ -298,15 +332,16 @@ class Store:
 
     # ---- filling gaps
 
-    def merge(self, records: Sequence[Copied]) -> None:
+    def merge(self, records: Sequence[Copied], chunks: Mapping[bytes, bytes] = {}) -> None:
         """Durably add the records that the store lacks. They are sorted, and none is after the
-        catalog's revision. Damage that this finds counts in `Usage.losses`."""
+        catalog's revision. Damage that this finds counts in `Usage.losses`. Raises LookupError if
+        they use chunks that are neither among these nor in the store."""
         rest = list(records)
         while rest:
             extent, first = self._place_for(rest[-1].row[0], min([one.row[2] for one in rest]))
             group = [one for one in rest if one.row[0] >= first]
             del rest[-len(group) :]
-            self.attempt(extent, self._merge_into, extent, group)
+            self.attempt(extent, self._merge_into, extent, group, chunks)
         serials, newer = {one.row[1] for one in records}, set[int]()
         for extent, segment in self.newest_first():
             if own := [one for one in serials if extent.first_serial <= one <= extent.last_serial]:
@@ -337,7 +372,18 @@ class Store:
             self._add_segment()
         return extents[-1], floor + 1
 
-    def _merge_into(self, extent: Extent, records: list[Copied]) -> None:
+    def _chunks(self, given: Mapping[bytes, bytes], wanted: set[bytes]) -> Chunks:
+        found = {one: given[one] for one in wanted if one in given}
+        for segment in self._segments.values():
+            if len(found) < len(wanted):
+                found |= segment.chunks.get(wanted - found.keys())
+        if len(found) < len(wanted):
+            raise LookupError("a part of a conversation is missing")
+        return found
+
+    def _merge_into(
+        self, extent: Extent, records: list[Copied], chunks: Mapping[bytes, bytes]
+    ) -> None:
         segment = self._segments[extent.number]
         present = set(segment.revisions(records[0].row[0], records[-1].row[0]))
         if rows := [one.row for one in records if one.row[0] not in present]:
@@ -350,6 +396,8 @@ class Store:
             unlisted = {one.row[0] for one in records if not one.is_listed}
             with segment.transaction():
                 segment.insert(rows, searched, unlisted)
+                roots = {row[0]: root for row in rows if (root := root_of(row[6]))}
+                segment.chunks.add(roots, partial(self._chunks, chunks))
             if any(row[7] for row in rows):
                 self.changed[extent.number] = segment.held()
         segment.sync()
@@ -402,6 +450,8 @@ class Store:
                         erased |= segment.erase_runs(erasure.namespace, group, revision)
                 elif not serial or extent.first_serial <= serial <= extent.last_serial:
                     erased |= segment.erase(erasure, revision)
+            if erased:
+                segment.chunks.sweep()
         if erased:
             self.changed[extent.number] = segment.held()
             segment.sync()
@@ -412,9 +462,78 @@ class Store:
         for extent, _ in list(self.newest_first()):
             if extent.last_ms < batch.now_ms - batch.settings.retention_ms:
                 self._drop(extent, GapReason.EVICTED)
-        while self.usage.records and self.usage.database_bytes > allowed_bytes:
-            if self._evict_oldest().value_bytes:
+        room = _MAX_MOVED_BYTES
+        while room > 0 and self.usage.records and self.usage.database_bytes > allowed_bytes:
+            if batch.adopted is not None and not self._measure():
                 break
+            if (eviction := self._choose(batch.adopted)) is None:
+                extent = self._evict_oldest()
+            else:
+                extent, room = eviction.extent, room - eviction.kept_bytes
+                self._thin(eviction)
+            if extent.value_bytes:
+                break
+
+    def _measure(self) -> bool:
+        """Update the census. Return False if that is too much for one write, as after a start."""
+        room = _MAX_MEASURED_BYTES
+        for extent, segment in list(self.newest_first())[::-1]:
+            if not self._census.is_current(extent.number, segment):
+                if room <= 0:
+                    return False
+                room -= segment.size_bytes
+                self.attempt(extent, self._census.measure, extent.number, segment)
+        return True
+
+    def _choose(self, adopted: Container[bytes] | None) -> Eviction | None:
+        """Return what to evict, or None for the whole oldest segment."""
+        if adopted is None:
+            return None
+        one = self._census.choose(list(self.newest_first())[::-1], adopted)
+        is_oldest = one and one.paths and one.extent is self._catalog.extents[0]
+        return None if one and is_oldest and not one.kept_bytes else one
+
+    def _thin(self, eviction: Eviction) -> None:
+        """Delete a segment, after moving the records of the other consumers out of it."""
+        extent, catalog = eviction.extent, self._catalog
+        if eviction.paths:
+            catalog.add_gap(extent.first_ms, extent.last_ms, GapReason.THINNED)
+        try:
+            if eviction.kept_bytes:
+                self._move_others(extent, eviction)
+        except Exception as error:  # the budget holds in any case
+            log.warning("history.thinning_failed", why=str(error))
+            catalog.add_gap(extent.first_ms, extent.last_ms, GapReason.THINNED)
+        if extent in catalog.extents:
+            catalog.extents.remove(extent)
+            self._save(sync=True)  # or else a crash would report the segment as damaged
+            self._delete(extent.number)
+
+    def _move_others(self, extent: Extent, eviction: Eviction) -> None:
+        extents, source = self._catalog.extents, self._segments[extent.number]
+        if extent is extents[-1]:
+            extents.append(self._create())  # for the catalog
+        at = extents.index(extent)
+        into = extents[at - 1] if at else None
+        if (
+            into is None
+            or into.number == self._before_gap
+            or self._is_complete(into, extent.last_ms - into.first_ms, self._settings)
+        ):
+            extents.insert(at, into := self._create())
+        # The catalog comes first, as in `_merge_into`.
+        records, target = into.records, self._segments[into.number]
+        into.first_ms = min(into.first_ms or extent.first_ms, extent.first_ms)
+        into.first_serial = min(into.first_serial or extent.first_serial, extent.first_serial)
+        into.last_ms = max(into.last_ms, extent.last_ms)
+        into.last_serial = max(into.last_serial, extent.last_serial)
+        into.records += 1
+        self._save(sync=True)
+        try:
+            into.records = records + copy_others(source, target, eviction.paths)
+        finally:
+            self.changed[into.number] = held = target.held()
+            into.value_bytes = counted_bytes(held)
 
     def _evict_oldest(self) -> Extent:
         oldest = self._catalog.extents[0]
@@ -459,11 +578,10 @@ def _extended(extent: Extent, rows: list[Row]) -> Extent:
     if extent.records:
         serials += (extent.first_serial, extent.last_serial)
         times += (extent.first_ms, extent.last_ms)
-    held = HELD.iter_unpack(b"".join([row[7] for row in rows]))
     return replace(
         extent,
         records=extent.records + len(rows) + sum(map(len, blocks)) - len(blocks),
-        value_bytes=extent.value_bytes + sum([max(size, MIN_VALUE_BYTES) for _, size in held]),
+        value_bytes=extent.value_bytes + counted_bytes(b"".join([row[7] for row in rows])),
         first_ms=min(times),
         last_ms=max(times),
         first_serial=min(serials),

@@ -18,6 +18,9 @@ from coord.node.history.records import STATES, TASK
 CALLS: Final = term("calls")
 """Marks the records of model calls, also in copies."""
 
+CONVERSATION: Final = term("conversation")
+"""Marks the records whose values `coord.node.history.sharing` moves into chunks."""
+
 _HAS_ERROR: Final = "e"
 _MAX_TRIGRAMS: Final = 32  # of one query; the candidates are compared with the whole text anyway
 _MAX_CACHED_LINE: Final = 256

@@ -21,6 +21,11 @@ MIN_VALUE_BYTES: Final = 4_096
 _ONE: Final = 1 << 32  # one more reference; the bits below it are the size
 
 
+def counted_bytes(held: bytes) -> int:
+    """Return what joined `HELD` entries count for."""
+    return sum([max(size, MIN_VALUE_BYTES) for _, size in HELD.iter_unpack(held)])
+
+
 class HeldValues:
     """Reference counts for the values of one history. Lists of values are joined `HELD` entries."""
 

@@ -1,0 +1,62 @@
+"""The choice of what to evict when the history is at its budget. Blocking."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Container, Sequence
+from typing import Final
+
+from coord.common.records import NamedTuple
+from coord.node.history.catalog import Extent
+from coord.node.history.consumers import largest
+from coord.node.history.segment import Segment
+from coord.node.history.thinning import Contents, contents_of
+
+_MIN_UNUSED_BYTES: Final = 64 * 1024
+
+
+class Eviction(NamedTuple):
+    """The consumers that lose their records in a segment. `kept_bytes` is what the others have."""
+
+    extent: Extent
+    paths: tuple[str, ...]
+    kept_bytes: int
+
+
+class Census:
+    """What each consumer has in each segment. A segment is measured again only if it changes."""
+
+    def __init__(self) -> None:
+        self._measured: dict[int, tuple[int, Contents]] = {}  # with the version, by number
+
+    def is_current(self, number: int, segment: Segment) -> bool:
+        """Return whether a segment has been measured since its last change."""
+        return number in self._measured and self._measured[number][0] == segment.version
+
+    def measure(self, number: int, segment: Segment) -> None:
+        """Bring the figures of a segment up to date."""
+        self._measured[number] = segment.version, contents_of(segment)
+
+    def choose(
+        self, segments: Sequence[tuple[Extent, Segment]], adopted: Container[bytes]
+    ) -> Eviction | None:
+        """Choose among measured segments, which start with the oldest. `adopted` has the keys of
+        the values that count against the budget."""
+        self._measured = {one.number: self._measured[one.number] for one, _ in segments}
+        for extent, segment in segments[:-1]:  # the space of erased runs costs no consumer a run
+            if segment.unused_bytes > max(_MIN_UNUSED_BYTES, segment.size_bytes // 4):
+                return self._eviction(extent, ())
+        totals, counted = Counter[str](), set[bytes]()
+        for _, contents in self._measured.values():
+            totals.update(contents.charged(adopted, counted))
+        paths = largest(totals)
+        for extent, _ in segments:
+            sizes = self._measured[extent.number][1].sizes
+            if not sizes or any(path.startswith(paths) for path in sizes):
+                return self._eviction(extent, paths if sizes else ())
+        return None
+
+    def _eviction(self, extent: Extent, paths: tuple[str, ...]) -> Eviction:
+        sizes = self._measured[extent.number][1].sizes
+        kept = [size for path, size in sizes.items() if not path.startswith(paths)]
+        return Eviction(extent, paths, sum(kept))
