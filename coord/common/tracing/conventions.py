@@ -15,6 +15,15 @@ _OF_MODEL_CALL: Final = {
     "gen_ai.usage.cache_write.input_tokens": "cache_write_tokens",
     "gen_ai.usage.cache_creation.input_tokens": "cache_write_tokens",  # its earlier name
 }
+# The conventions' names for the providers that `genai-prices` and the frameworks name otherwise.
+_PROVIDERS: Final = {
+    **dict.fromkeys(("amazon_bedrock", "aws", "bedrock"), "aws.bedrock"),
+    "azure": "azure.ai.openai",
+    **dict.fromkeys(("google", "google-gla", "google_genai"), "gcp.gemini"),
+    **dict.fromkeys(("google-cloud", "google-vertex", "google_vertexai"), "gcp.vertex_ai"),
+    "mistral": "mistral_ai",
+    **dict.fromkeys(("grok", "x-ai", "xai"), "x_ai"),
+}
 
 
 def messaging(operation: str, queue: str) -> dict[str, str | int | bool]:
@@ -33,6 +42,8 @@ def messaging(operation: str, queue: str) -> dict[str, str | int | bool]:
 def model_call(call: Mapping[str, Any], requested_model: str) -> tuple[str, dict[str, str | float]]:
     """Return the name and the attributes of the span for the fields of a coord.v1.ModelCall."""
     attributes = {name: call[field] for name, field in _OF_MODEL_CALL.items() if call[field]}
+    if provider := _PROVIDERS.get(call["provider"]):
+        attributes["gen_ai.provider.name"] = provider
     attributes["gen_ai.operation.name"] = "chat"
     if model := requested_model or call["model"]:
         attributes["gen_ai.request.model"] = model
