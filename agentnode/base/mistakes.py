@@ -65,9 +65,11 @@ def _is_rate_limit(error: BaseException) -> bool:
 def _advice(error: BaseException) -> str:
     if any(code in repr(vars(error).get("body")) for code in _NO_CREDIT):
         return "Hint: this HTTP 429 means that the account has no credit left. Check its billing."
+    if "Request too large" in str(error):
+        return ""  # waiting does not help
     remedy = "raise agentnode.Overloaded(retry_after_ms=...)"
     if type(error).__module__.partition(".")[0] in ("openai", "anthropic"):
-        remedy = "make the call inside `with coord.integrations.usage.rate_limits():`"
+        remedy = "wrap the client with `coord.integrations.usage.metered`"
     return (
         "Hint: HTTP 429 is a rate limit, but it counted as a failed attempt. To wait without using"
         f" up attempts, {remedy}."

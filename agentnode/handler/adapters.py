@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import islice
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.handler.base_context import BaseContext
@@ -17,6 +17,7 @@ from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC041
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.inputs.observed import begin_observed
+from agentnode.replay.scope import current_step
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -115,3 +116,18 @@ def note_read(ctx: BaseContext, key: str) -> None:
     """Note that the adapter reads a step from `recorded_steps`, and will not call it again."""
     if isinstance(ctx._run, DryRun):
         ctx._run.read_keys.add(key)
+
+
+def enclosing_steps() -> tuple[str, ...]:
+    """Return the keys of the steps around the caller, innermost first, and "" for the handler."""
+    keys, step = [], current_step()
+    while step is not None:
+        keys.append(step.slot.key)
+        step = step.outer
+    return (*keys, "")
+
+
+def state_of(ctx: BaseContext) -> dict[str, Any]:
+    """Return a place for an adapter's data that lives as long as this run of the handler."""
+    state: dict[str, Any] = vars(ctx).setdefault("_adapter_state", {})
+    return state

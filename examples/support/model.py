@@ -11,7 +11,7 @@ import os
 from typing import Any
 
 from agentnode import Context
-from coord.integrations.usage import charge_usage, rate_limits, set_price
+from coord.integrations.usage import metered, set_price
 
 BUDGET = "support/budget"  # the budget of the running `support` workflow
 set_price("scripted", input=3, output=15)  # $ per million tokens; real models have list prices
@@ -24,7 +24,8 @@ def client() -> Any:
     from openai import AsyncOpenAI  # slow to import, and only workers need it
 
     # The cluster retries instead, which frees the worker while the provider is overloaded.
-    return AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"], max_retries=0, timeout=120)
+    llm = AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"], max_retries=0, timeout=120)
+    return metered(llm, budget=BUDGET)
 
 
 if {"SUPPORT_MODEL", "OPENAI_BASE_URL"} <= os.environ.keys():
@@ -41,9 +42,7 @@ async def ask(ctx: Context, messages: list[Message], **options: Any) -> Message:
     """Return the model's next message."""
 
     async def call_model(messages: list[Message]) -> Message:
-        with rate_limits():
-            response = await create(messages, **options)
-        charge_usage(ctx, BUDGET, response)
+        response = await create(messages, **options)
         reply = response.choices[0].message.to_dict()
         return {name: reply[name] for name in ("role", "content", "tool_calls") if reply.get(name)}
 
@@ -54,16 +53,12 @@ async def stream(ctx: Context, messages: list[Message]) -> str:
     """Stream the model's answer to the task's readers, and return all of it."""
 
     async def stream_model(messages: list[Message]) -> str:
-        text, usage = "", None
-        with rate_limits():
-            chunks = await create(messages, stream=True, stream_options={"include_usage": True})
-            async with chunks:
-                async for chunk in chunks:
-                    usage = chunk.usage or usage
-                    if chunk.choices and (token := chunk.choices[0].delta.content):
-                        ctx.emit(token)
-                        text += token
-        charge_usage(ctx, BUDGET, usage, model=os.environ["SUPPORT_MODEL"])
+        text = ""
+        async with await create(messages, stream=True) as chunks:
+            async for chunk in chunks:
+                if chunk.choices and (token := chunk.choices[0].delta.content):
+                    ctx.emit(token)
+                    text += token
         return text
 
     return await ctx.step(stream_model, messages)

@@ -282,6 +282,12 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.node.codec"),
     "bench.profiling.bytes_per_object": ("coord.core", "coord.storage.values"),
+    "bench.profiling.metering": (
+        "agentnode",
+        "coord.client",
+        "coord.integrations",
+        "coord.localcluster",
+    ),
     "bench.profiling.task_stages": ("coord.client", "coord.core", "coord.node.codec"),
     "bench.scenarios.concurrency.waiting_copies": (
         "coord.node.codec",

@@ -47,9 +47,6 @@ class Turn(BaseModel):
 """
 _OPENAI = """
 from types import SimpleNamespace as Object
-from contextlib import nullcontext as rate_limits
-def charge_usage(*arguments, **options):
-    pass
 async def chunks(text):
     yield Object(choices=[Object(delta=Object(content=text))], usage=None)
 async def create(model, messages, stream=False, **options):

@@ -2,57 +2,73 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 from langchain_core.callbacks import BaseCallbackHandler
 
 from agentnode import AsyncTaskContext
 from coord.common import clock
-from coord.integrations.usage import Budgets, charge_usage
+from coord.integrations.model_calls.budgets import Budgets
+from coord.integrations.model_calls.watching import Role, Watch
+
+
+class _Call(NamedTuple):
+    began_s: float
+    provider: str
+    watch: Watch
+    is_watched: bool  # not if one `generate` has several prompts, which share a context
 
 
 class UsageRecorder(BaseCallbackHandler):
-    """Records and charges each model call when it ends."""
+    """Records and charges each model call, however it ends."""
 
-    run_inline = True
+    run_inline = True  # so `on_llm_start` runs in the context that then makes the request
     raise_error = True
 
     def __init__(self, ctx: AsyncTaskContext, budget: Budgets) -> None:
         self._ctx = ctx
         self._budget = budget
         self._has_warned = False
-        self._running: dict[object, tuple[float, dict[str, Any]]] = {}
+        self._running: dict[object, _Call] = {}
 
-    def on_llm_start(self, *_: Any, run_id: object, metadata: Any = None, **__: Any) -> None:
-        self._running[run_id] = clock.now_s(), metadata or {}
+    def on_llm_start(
+        self, *_: Any, run_id: object, metadata: Any = None, batch_size: int = 1, **__: Any
+    ) -> None:
+        call = self._running[run_id] = self._begin(metadata or {}, batch_size)
+        if call.is_watched:
+            call.watch.activate()
 
     on_chat_model_start = on_llm_start
 
-    def on_llm_error(self, *_: Any, run_id: object, response: Any = None, **__: Any) -> None:
-        self._charge(run_id, [] if response is None else _messages_with_usage(response))
+    def on_llm_error(
+        self, error: BaseException, *, run_id: object, response: Any = None, **_: Any
+    ) -> None:
+        self._end(run_id, [] if response is None else _messages_with_usage(response), error)
 
     def on_llm_end(self, response: Any, *, run_id: object = None, **_: Any) -> None:
         messages, output = _messages_with_usage(response), response.llm_output or {}
         usage = output.get("token_usage")
-        self._charge(run_id, messages or [{**output, "usage": usage}])
+        self._end(run_id, messages or [{**output, "usage": usage}])
         if not (messages or usage) and self._budget and not self._has_warned:
             self._has_warned = True
             self._ctx.logger.warning(
-                "a model reported no usage, so nothing was charged: create it with"
+                "a model reported no usage, so an estimate is charged: create it with"
                 " stream_usage=True"
             )
 
-    def _charge(self, run_id: object, responses: list[Any]) -> None:
-        began_s, metadata = self._running.pop(run_id, (clock.now_s(), {}))
+    def _begin(self, metadata: dict[str, Any], batch_size: int) -> _Call:
+        model = metadata.get("ls_model_name", "")
+        provider = metadata.get("ls_provider", "") if "ls_model_name" in metadata else ""
+        watch = Watch(self._ctx, Role.ADAPTER, self._budget, model, provider)
+        return _Call(clock.now_s(), provider, watch, batch_size == 1)
+
+    def _end(
+        self, run_id: object, responses: list[Any], error: BaseException | None = None
+    ) -> None:
+        call = self._running.pop(run_id, None) or self._begin({}, 0)
         for response in responses:
-            charge_usage(
-                self._ctx,
-                self._budget,
-                response,
-                model=metadata.get("ls_model_name", ""),
-                provider=metadata.get("ls_provider", "") if "ls_model_name" in metadata else "",
-                latency_ms=round((clock.now_s() - began_s) * 1000),
-            )
+            call.watch.report(response, call.provider, round((clock.now_s() - call.began_s) * 1000))
+        call.watch.close(error if call.is_watched else None)  # `run_graph` sees the other failures
 
 
 def _messages_with_usage(response: Any) -> list[Any]:

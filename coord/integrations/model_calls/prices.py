@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import math
+import re
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
@@ -11,6 +13,7 @@ from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from genai_prices import Usage, calc_price
+from genai_prices.data_snapshot import get_snapshot
 
 
 class _Rates(NamedTuple):
@@ -59,6 +62,12 @@ def own_price(counts: Counter[str], model: str) -> Decimal | None:
     uncached = max(0, counts["input_tokens"] - read - written)
     of_input = uncached * rates.input + read * rates.cache_read + written * rates.cache_write
     return (of_input + counts["output_tokens"] * rates.output) / 1_000_000
+
+
+@functools.lru_cache(maxsize=256)
+def provider_at(url: str) -> str:
+    """Return the provider whose API has this address, or "" if it is not known."""
+    return next((one.id for one in get_snapshot().providers if re.match(one.api_pattern, url)), "")
 
 
 def list_price(

@@ -4,35 +4,62 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any, Final
 
 from agentnode import AsyncTaskContext, TaskContext
 from agentnode.handler.adapters import record_model_call, warn_once
 from coord.client.durations import Duration, to_ms
+from coord.integrations.model_calls.budgets import Tokens
 from coord.integrations.model_calls.prices import list_price, own_price
-from coord.integrations.model_calls.tokens import advisors_in, counts_of, field
+from coord.integrations.model_calls.tokens import (
+    advisors_in,
+    counts_of,
+    field,
+    searches_in,
+    totals_of,
+)
 
 # The cluster's bounds. A record beyond them would fail the journal write that carries it.
 _MAX_NAME_BYTES: Final = 256
 _MAX_AMOUNT: Final = 10**15
 _TIER_FIELDS: Final = ("service_tier", "speed")
+_METADATA: Final = ("usage", "usage_metadata", "response_metadata", "provider_details")
 _TOKENS: Final = ("input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens")
 
 
 def usage_in(reported: object) -> object:
     """Return the usage of a response, or `reported` itself if it is no response."""
-    return field(reported, "usage") or field(reported, "usage_metadata") or reported
+    # LangChain's own summary leaves out Anthropic's searches and compaction.
+    original = field(field(reported, "response_metadata"), "usage")
+    is_richer = field(original, "server_tool_use") or field(original, "iterations")
+    own = field(reported, "usage") or (is_richer and original)
+    return own or field(reported, "usage_metadata") or reported
+
+
+def tokens_in(reported: object) -> Tokens:
+    """Return the tokens of a response or a usage, or none if they are malformed."""
+    try:
+        return Tokens(*totals_of(usage_in(reported)))
+    except (TypeError, ValueError, OverflowError):
+        return Tokens(0, 0)
 
 
 def record(
-    ctx: object, reported: object, model: str, provider: str, latency_ms: Duration | None
+    ctx: AsyncTaskContext | TaskContext,
+    reported: object,
+    model: str,
+    provider: str,
+    latency_ms: Duration | None,
+    charges: Mapping[str, int],
+    end_request: Callable[[dict[str, Any], Mapping[str, int], str], None] | None = None,
 ) -> None:
-    """Record a call. It has been paid for, so nothing that it reports may fail the task."""
-    if not issubclass(type(ctx), AsyncTaskContext | TaskContext):  # a test's stand-in
-        return
-    assert isinstance(ctx, AsyncTaskContext | TaskContext)
+    """Record a call with what it costs each budget, by `end_request` if its start was reported. It
+    has been paid for, so nothing that it reports may fail the task."""
     if field(field(reported, "usage_metadata"), "total_cost") == 0:  # from LangChain's cache
+        for name, amount in charges.items():
+            ctx.charge(name, amount)
         return
     model, provider = _name(model), _name(provider)
     try:
@@ -42,9 +69,12 @@ def record(
         call = describe(None, model, provider)
     if latency_ms is not None:
         call["latency_ms"] = round(max(0, min(to_ms(latency_ms), _MAX_AMOUNT)))
-    record_model_call(ctx, call, model)
+    if end_request is None:
+        record_model_call(ctx, call, model, charges)
+    else:
+        end_request(call, charges, model)
     for advisor in advisors_in(usage_in(reported)):
-        record(ctx, advisor, "", provider, 0)
+        record(ctx, advisor, "", provider, 0, {})
 
 
 def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
@@ -55,6 +85,7 @@ def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
     model = _text(reported, "model", "model_name", "model_version") or requested
     provider = provider or _text(reported, "provider_name", "model_provider")
     if counts:
+        counts |= searches_in(reported, model)
         usd, provider = _price(
             reported, counts, [one for one in (model, requested) if one], provider
         )
@@ -101,7 +132,7 @@ def _dollars(value: object) -> Decimal:
 
 def _text(reported: object, *names: str) -> str:
     """Return the first of these fields that a response or its metadata has."""
-    parts = [field(reported, one) for one in ("usage", "response_metadata", "provider_details")]
+    parts = [field(reported, one) for one in _METADATA]
     found = (_name(field(part, name)) for part in (reported, *parts) for name in names)
     return next(filter(None, found), "")
 

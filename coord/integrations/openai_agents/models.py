@@ -11,9 +11,10 @@ from openai.types.responses import Response
 
 from agentnode import Overloaded
 from coord.common import clock
+from coord.integrations.model_calls.errors import OVERLOAD_CODES, headers_of
+from coord.integrations.model_calls.watching import Role, Watch
 from coord.integrations.openai_agents.inputs import model_input
 from coord.integrations.openai_agents.run import Run, current_run, note_request_in_tool
-from coord.integrations.usage import OVERLOAD_CODES, headers_of
 
 _RETRY_HEADERS: Final = ("retry-after", "retry-after-ms", "x-should-retry")
 _FAILURES: Final = ("response.failed", "response.incomplete", "response.error", "error")
@@ -58,13 +59,14 @@ class JournaledModel(Model):
             return nested
 
         async def call() -> dict[str, Any]:
-            try:
-                response = await self._request(run, request)
-            except Exception as error:
-                _keep_retry_headers(error)
-                raise
-            tier = (request["model_settings"].extra_args or {}).get("service_tier")
-            run.charge({"usage": response.usage, "service_tier": tier}, self._model_name)
+            with Watch(run.steps.ctx, Role.ADAPTER, run.budget, self._model_name) as watch:
+                try:
+                    response = await self._request(run, request, watch)
+                except Exception as error:
+                    _keep_retry_headers(error)
+                    raise
+                tier = (request["model_settings"].extra_args or {}).get("service_tier")
+                watch.report({"usage": response.usage, "service_tier": tier})
             return {
                 "output": [item.to_dict(mode="json", warnings=False) for item in response.output],
                 "usage": serialize_usage(response.usage),
@@ -80,7 +82,7 @@ class JournaledModel(Model):
         usage = deserialize_usage(record["usage"])
         return ModelResponse(**{**record, "output": output, "usage": usage})
 
-    async def _request(self, run: Run, request: dict[str, Any]) -> Any:
+    async def _request(self, run: Run, request: dict[str, Any], watch: Watch) -> Any:
         schema, settings = request["output_schema"], request["model_settings"]
         if not run.stream or not (schema is None or schema.is_plain_text()):
             return await self._inner.get_response(**request)
@@ -98,7 +100,7 @@ class JournaledModel(Model):
                     response = event.response
                 elif event.type in _FAILURES:
                     if usage := getattr(getattr(event, "response", None), "usage", None):
-                        run.charge(usage, self._model_name)
+                        watch.report(usage)
                     raise _failure(event)
         if response is None:
             raise ModelBehaviorError("the model's stream ended without a complete response")

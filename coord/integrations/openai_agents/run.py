@@ -12,6 +12,7 @@ from agentnode.handler.adapters import Describe
 from coord.client.durations import Duration
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.model_calls.tokens import counts_of
+from coord.integrations.model_calls.watching import Role, Watch
 from coord.integrations.usage import Budgets, charge_usage
 
 
@@ -34,16 +35,13 @@ class Run:
 
         return await self.steps.step(key, outside, describe)
 
-    def charge(self, usage: object, model: str = "") -> None:
-        """Record a model call, and charge it to the run's budgets."""
-        charge_usage(self.steps.ctx, self.budget, usage, model=model)
-
     @contextmanager
     def charging_tool(self, usage: Any) -> Iterator[None]:
         """Charge the requests that agents inside a tool call add to `usage`."""
         token, models = _models.set({}), _models.get()
         try:
-            yield
+            with Watch(self.steps.ctx, Role.FAILURES, self.budget):
+                yield
         finally:
             _models.reset(token)
             rest = counts_of(usage)
@@ -53,7 +51,7 @@ class Run:
                 charge_usage(self.steps.ctx, self.budget, one, model=model, latency_ms=latency_ms)
                 rest -= counts_of(one)
             if rest or usage.requests > len(usage.request_usage_entries):
-                self.charge(rest)
+                charge_usage(self.steps.ctx, self.budget, rest)
 
 
 _current: ContextVar[Run | None] = ContextVar("openai_agents_run", default=None)

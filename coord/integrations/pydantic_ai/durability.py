@@ -28,6 +28,8 @@ from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
 from coord.integrations.agent_steps import AgentSteps, async_context
+from coord.integrations.model_calls.errors import futile
+from coord.integrations.model_calls.watching import Role, Watch
 from coord.integrations.pydantic_ai import delegates, errors, inputs
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
@@ -130,8 +132,8 @@ class CoordDurability(BaseDurabilityCapability[Any]):
 
     async def on_run_error(self, ctx: Any, *, error: BaseException) -> Any:
         """Translate a rate limit. This comes after the agent's own retries and fallbacks."""
-        if self.in_durable_context and (overloaded := errors.as_overloaded(error)) is not None:
-            raise overloaded from error
+        if self.in_durable_context and (found := errors.as_overloaded(error) or futile(error)):
+            raise found from error
         raise error
 
     async def durable_sleep(self, seconds: float) -> None:
@@ -201,15 +203,13 @@ class _Backend(JournalCallableOperationBackend[Any]):
             nonlocal executed
             executed = True
             try:
-                result = await body()
+                if is_paid:
+                    return await _request(steps.ctx, self._budget, cache_key, body)
+                with Watch(steps.ctx, Role.FAILURES, self._budget):  # a tool may run another agent
+                    return await body()
             except Exception as error:
-                if is_paid and (partial_response := errors.response_before(error)) is not None:
-                    charge(partial_response)
                 errors.prepare_for_journal(error)
                 raise
-            if is_paid:  # a streamed request may wrap its response
-                charge(result.get("response", result))
-            return result
 
         key = steps.next_key(name, "" if ctx is None else ctx.tool_call_id or "")
         try:
@@ -222,6 +222,28 @@ class _Backend(JournalCallableOperationBackend[Any]):
             record_durable_unit(executed=executed)
         approvals.note_step(key)
         return record if tool_ctx is None else delegates.result_of(tool_ctx, record)
+
+
+async def _request(
+    task: AsyncTaskContext,
+    budget: Budgets,
+    cache_key: tuple[object, ...],
+    body: Callable[[], Awaitable[Any]],
+) -> object:
+    """Make a model request, and record it however it ends."""
+    model = next((part.model for part in cache_key if isinstance(part, RunContext)), None)
+    name, provider = getattr(model, "model_name", ""), getattr(model, "system", "")
+    if name.startswith("fallback:"):  # which of its models answers is not known yet
+        name = provider = ""
+    with Watch(task, Role.ADAPTER, budget, name, provider) as watch:
+        try:
+            result = await body()
+        except Exception as error:
+            if (partial_response := errors.response_before(error)) is not None:
+                watch.report(partial_response)
+            raise
+        watch.report(result.get("response", result))  # a streamed request may wrap its response
+        return result
 
 
 def _emitting(inner: _EventHandler | None) -> _EventHandler:

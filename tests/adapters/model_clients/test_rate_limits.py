@@ -18,7 +18,7 @@ import openai
 
 from agentnode import Agent, Context, Overloaded
 from coord.client import Budget
-from coord.integrations.usage import rate_limits
+from coord.integrations.usage import metered, rate_limits
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.model_api import BASE_URL, USAGE, ChatApi, event_stream, rate_limited
 from tests.support.pages import Page, Shell
@@ -89,7 +89,7 @@ async def test_the_guide_waits_out_rate_limits_and_charges(monkeypatch: pytest.M
     monkeypatch.setenv("OPENAI_BASE_URL", BASE_URL)
     monkeypatch.setenv("OPENAI_API_KEY", "dummy")
     guide = Page("guides/costs.md").module()
-    guide.llm = ChatApi(*(rate_limited(600) for _ in range(5)), "Short.").client
+    guide.llm = metered(ChatApi(*(rate_limited(600) for _ in range(5)), "Short.").client, "tokens")
     async with LocalCluster() as cluster:
         await cluster.client.limits.set("tokens", budget=Budget(10_000))
         cluster.work(guide.agent)
@@ -126,7 +126,7 @@ async def test_the_guide_to_costs(monkeypatch: pytest.MonkeyPatch) -> None:
     page, choices = Page("guides/costs.md"), [{"message": {"content": "Short."}}]
     reply = {"model": "gpt-5-mini-2025-08-07", "choices": choices, "usage": USAGE}
     guide = page.module()
-    guide.llm = ChatApi(httpx2.Response(200, json=reply)).client
+    guide.llm = metered(ChatApi(httpx2.Response(200, json=reply)).client, "tokens")
     async with LocalCluster() as cluster:
         cluster.work(guide.agent)
         await Shell(cluster.client.endpoints).run(page.block("coord limit set"))
@@ -135,7 +135,7 @@ async def test_the_guide_to_costs(monkeypatch: pytest.MonkeyPatch) -> None:
         commands = page.block("coord cost").replace("t42", handle.task_id)
         assert (await Shell(cluster.client.endpoints).run(commands)).count("$0.0001") == 4
 
-        guide.llm = ChatApi("Very |short.").client
+        guide.llm = metered(ChatApi("Very |short.").client, "tokens")
         assert await (await guide.answer.submit(QUESTION["messages"])).result() == "Very short."
         spending = await Shell(cluster.client.endpoints).run("coord limit keys tokens")
         assert spending.count(" 120 ") == 2

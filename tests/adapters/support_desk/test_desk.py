@@ -13,6 +13,7 @@ pytest.importorskip("openai", reason="openai is not installed: pip install -e '.
 import httpx2
 
 from coord.client import Budget, TaskApproval
+from coord.integrations.usage import metered
 from coord.testing import LocalCluster, crash_everywhere
 from examples.support import desk, model, scripted_model, shop
 from examples.support.desk import Chat, refund, support
@@ -42,7 +43,7 @@ class Provider(httpx2.ASGITransport):
 def provider(monkeypatch: pytest.MonkeyPatch) -> Provider:
     found = Provider()
     client = openai_client(found, "http://127.0.0.1:9")
-    monkeypatch.setattr(model, "client", lambda: client)
+    monkeypatch.setattr(model, "client", lambda: metered(client, model.BUDGET))
     monkeypatch.setenv("SUPPORT_MODEL", "scripted")
     return found
 

@@ -16,6 +16,7 @@ pytest.importorskip("openai", reason="openai is not installed: pip install -e '.
 
 import httpx2
 
+from coord.integrations.usage import metered
 from coord.testing import LocalCluster
 from examples.playground import ROOT
 from examples.support import desk, model, scripted_model
@@ -57,7 +58,7 @@ class InMemory:
 @pytest.fixture
 def run(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     client = openai_client(httpx2.ASGITransport(scripted_model.create_app()), "http://127.0.0.1:9")
-    monkeypatch.setattr(model, "client", lambda: client)
+    monkeypatch.setattr(model, "client", lambda: metered(client, model.BUDGET))
     monkeypatch.setenv("SUPPORT_MODEL", "scripted")
 
     def start(customers: int, source: str = SOURCE) -> Awaitable[Report]:

@@ -80,7 +80,7 @@ async def test_a_rate_limit_names_the_way_to_wait(cluster, status, hints):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "advice"),
-    [("rate_limit_exceeded", "rate_limits()"), ("insufficient_quota", "billing")],
+    [("rate_limit_exceeded", "metered"), ("insufficient_quota", "billing")],
 )
 async def test_a_model_provider_has_its_own_advice(cluster, code, advice):
     import openai

@@ -1,0 +1,219 @@
+"""What the errors of model clients mean for a request and for its task."""
+
+from __future__ import annotations
+
+import email.utils
+import functools
+import math
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from agentnode import Overloaded, PermanentError, StepFailedError
+from coord.integrations.model_calls.tokens import field
+
+_CLIENTS: Final = ("openai.", "anthropic.")
+_GOOGLE: Final = "google.genai."
+FIRST_ERROR_STATUS: Final = 400
+TOO_MANY_REQUESTS: Final = 429
+_OVERLOAD_STATUSES: Final = (TOO_MANY_REQUESTS, 529)
+# An error in the middle of a stream has no HTTP status of its own, only one of these codes.
+OVERLOAD_CODES: Final = (
+    "overloaded_error",
+    "rate_limit_error",
+    "rate_limit_exceeded",
+    "server_is_overloaded",
+)
+# These come with HTTP 429 too, but last until the account is topped up or the month ends.
+_NO_CREDIT: Final = ("insufficient_quota", "enforced_spend_limit_reached")
+_MAX_RETRY_AFTER_MS: Final = 86_400_000
+_MAX_CAUSES: Final = 16
+# With HTTP 429, this means that the request alone exceeds the account's limit of tokens per minute.
+TOO_LARGE: Final = "Request too large"
+# The errors of httpx, httpx2 and botocore that occur before any of a request is sent.
+_UNSENT: Final = frozenset(
+    {
+        "ConnectError",
+        "ConnectTimeout",
+        "ConnectTimeoutError",
+        "ConnectionRefusedError",
+        "EndpointConnectionError",
+        "LocalProtocolError",
+        "PoolTimeout",
+        "ProxyError",
+        "UnsupportedProtocol",
+    }
+)
+
+
+def overloaded(error: BaseException) -> Overloaded | None:
+    """Return the `Overloaded` for a rate-limit or overload error of the `openai` or `anthropic`
+    client, with the provider's retry-after. The error may also be the cause of `error`. Return None
+    for any other error, including exhausted credit and a request that is too large for the limit.
+    """
+    found = for_the_worker(error)
+    return found if isinstance(found, Overloaded) else None
+
+
+def for_the_worker(error: BaseException) -> Overloaded | PermanentError | None:
+    """Return the error that tells the worker to wait out a rate limit, or not to wait."""
+    if isinstance(error, Overloaded):
+        return None
+    for cause in _causes(error):
+        if _is_from(cause, *_CLIENTS) and (found := _meaning_of(cause)) is not None:
+            return None if cause is error and isinstance(error, PermanentError) else found
+        if isinstance(cause, Overloaded):
+            break
+    return None
+
+
+def futile(error: BaseException) -> PermanentError | None:
+    """Return the error for a request that is too large for the rate limit, or else None."""
+    found = for_the_worker(error)
+    return found if isinstance(found, PermanentError) else None
+
+
+def mark_for_the_worker(error: Exception) -> None:
+    """Make a client's rate-limit error an `Overloaded` or a `PermanentError` as well, so that both
+    the worker and the application's own `except` clauses recognize it."""
+    if isinstance(error, Overloaded | PermanentError) or not _is_from(error, *_CLIENTS, _GOOGLE):
+        return
+    if (found := _meaning_of(error)) is not None:
+        kinds: Any = type(error), type(found)
+        error.__class__ = _both(*kinds)
+        vars(error).update(vars(found))
+
+
+@functools.cache
+def _both(own: type[Exception], other: type[Exception]) -> type[Exception]:
+    return type(own.__name__, (own, other), {"__module__": own.__module__})
+
+
+def is_fresh_client_error(error: BaseException) -> bool:
+    """Return whether a client has raised this error for a request, and it is not being replayed."""
+    causes = list(_causes(error))
+    is_replayed = any(isinstance(one, StepFailedError) for one in causes)
+    return not is_replayed and any(_is_from(one, *_CLIENTS, _GOOGLE) for one in causes)
+
+
+def is_rejection(error: BaseException) -> bool:
+    """Return whether a request got an error status, or no connection."""
+    return any(
+        _status_of(one) >= FIRST_ERROR_STATUS or not _UNSENT.isdisjoint(_class_names(one))
+        for one in _causes(error)
+    )
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Return whether a request was cancelled, timed out or lost its connection."""
+    words = ("Cancelled", "Timeout", "Connection", "GeneratorExit")
+    names = (name for one in _causes(error) for name in _class_names(one))
+    return any(word in name for name in names for word in words)
+
+
+def is_overload_event(error: object) -> bool:
+    """Return whether the error in an event of a stream is a rate limit or an overload."""
+    codes = _codes_in(error)
+    return _is_transient(codes, field(error, "code")) and not _is_too_large(field(error, "message"))
+
+
+def headers_of(error: BaseException) -> Mapping[str, str]:
+    """Return the headers of the response behind a client's error, or none if it has no response."""
+    # The response of a replayed error has no headers, and raises ReplayError if asked for them.
+    response = getattr(vars(error).get("response"), "__dict__", {})
+    return response.get("headers") or vars(error).get("response_headers") or {}
+
+
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    cause: BaseException | None = error
+    for _ in range(_MAX_CAUSES):
+        if cause is None:
+            return
+        yield cause
+        cause = cause.__cause__
+
+
+def _class_names(error: BaseException) -> list[str]:
+    return [kind.__name__ for kind in type(error).__mro__]
+
+
+def _is_from(error: BaseException, *packages: str) -> bool:
+    return any(f"{kind.__module__}.".startswith(packages) for kind in type(error).__mro__)
+
+
+def _status_of(error: BaseException) -> int:
+    """Return the HTTP status, or 0. google-genai calls it `code`, and botocore nests it."""
+    state = vars(error)
+    response = state.get("response")
+    nested = response.get("ResponseMetadata") if isinstance(response, Mapping) else None
+    own = state.get("status_code") or getattr(type(error), "status_code", None)
+    found = (own, state.get("code"), field(nested, "HTTPStatusCode"))
+    return next((one for one in found if isinstance(one, int)), 0)
+
+
+def _meaning_of(error: BaseException) -> Overloaded | PermanentError | None:
+    if not _is_transient(_codes_in(vars(error).get("body")), _status_of(error)):
+        return None
+    if _is_too_large(error):
+        return PermanentError(
+            "the request alone exceeds the account's rate limit, so a retry cannot succeed. Shorten"
+            f" it, lower its maximum output, or have the limit raised: {error}"
+        )
+    delay_ms = _retry_after_ms(headers_of(error)) or _google_delay_ms(vars(error).get("details"))
+    return Overloaded(str(error), retry_after_ms=delay_ms)
+
+
+def _is_too_large(message: object) -> bool:
+    return TOO_LARGE in str(message)
+
+
+def _codes_in(body: object) -> list[object]:
+    parts = (body, body.get("error")) if isinstance(body, Mapping) else ()  # Anthropic nests it
+    codes = [one.get(key) for one in parts if isinstance(one, Mapping) for key in ("code", "type")]
+    return codes + [field(field(one, "details"), "error_code") for one in parts]
+
+
+def _is_transient(codes: list[object], status: object) -> bool:
+    if any(code in _NO_CREDIT for code in codes):
+        return False
+    return status in _OVERLOAD_STATUSES or any(code in OVERLOAD_CODES for code in codes)
+
+
+def _google_delay_ms(body: object) -> int | None:
+    """Google asks for a delay in the body, in the form "34s"."""
+    details = field(field(body, "error"), "details")
+    for one in details if isinstance(details, list) else ():
+        if (seconds := _number(str(field(one, "retryDelay")).removesuffix("s"))) > 0:
+            return bounded_delay_ms(seconds * 1000)
+    return None
+
+
+def _retry_after_ms(headers: Mapping[str, str]) -> int | None:
+    """Return the delay that a response asks for, or None to use the task's backoff."""
+    after = headers.get("retry-after", "")
+    in_ms = _number(headers.get("retry-after-ms", ""))
+    for delay_ms in (in_ms, _number(after) * 1000, _until(after)):
+        if delay_ms > 0:  # false for NaN
+            return bounded_delay_ms(delay_ms)
+    return None
+
+
+def bounded_delay_ms(delay_ms: float) -> int:
+    """Return a provider's delay as whole milliseconds, and at most a day."""
+    return math.ceil(min(delay_ms, _MAX_RETRY_AFTER_MS))
+
+
+def _number(text: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        return math.nan
+
+
+def _until(date: str) -> float:
+    """Return the milliseconds until an HTTP date."""
+    try:
+        parts = email.utils.parsedate_tz(date)
+        return math.nan if parts is None else (email.utils.mktime_tz(parts) - time.time()) * 1000
+    except (ValueError, OverflowError):
+        return math.nan

@@ -1,0 +1,250 @@
+"""Observes the requests that model clients send through `httpx` and `httpx2`.
+
+A framework does not reveal the client behind a model, and a client repeats requests by itself, so
+the only place that sees every request is the HTTP library. Its clients get one wrapper, which
+passes a request on untouched unless the calling context has an `observer`."""
+
+from __future__ import annotations
+
+import functools
+import json
+import sys
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import aclosing, closing
+from contextvars import ContextVar
+from http import HTTPStatus
+from typing import Any, Final
+
+from agentnode import Overloaded
+from coord.integrations.model_calls import errors
+from coord.integrations.model_calls.exchange import Exchange
+from coord.integrations.model_calls.prompts import Prompt, read_prompt
+from coord.integrations.model_calls.replies import Reply
+
+# Both libraries call this for each request on the wire. A wrapper around the public `send` would
+# change how the `openai` client reads all responses, even outside handlers.
+_SEND: Final = "_send_single_request"
+_LIBRARIES: Final = ("httpx", "httpx2")
+
+observer: ContextVar[Callable[[Prompt, str], Observation | None] | None] = ContextVar(
+    "model_observer", default=None
+)
+"""Is called with each request to a model and its URL, before the request is sent."""
+
+_installed: set[str] = set()
+_lock: Final = threading.Lock()
+
+
+def install() -> None:
+    """Wrap the clients of the libraries that are loaded."""
+    for name in _LIBRARIES:
+        library: Any = sys.modules.get(name)
+        if name in _installed or not hasattr(getattr(library, "AsyncClient", None), _SEND):
+            continue
+        with _lock:
+            for kind, wrap in (library.Client, _blocking), (library.AsyncClient, _asynchronous):
+                # One library's name may be an alias of the other.
+                if not hasattr(getattr(kind, _SEND), "observes_models"):
+                    wrapper = wrap(getattr(kind, _SEND))
+                    wrapper.observes_models = True
+                    setattr(kind, _SEND, wrapper)
+            _installed.add(name)
+
+
+def is_observable(client: object) -> bool:
+    """Return whether the requests of this HTTP client pass through the wrapper."""
+    install()
+    return hasattr(getattr(client, _SEND, None), "observes_models")
+
+
+def _blocking(send: Any) -> Any:
+    @functools.wraps(send)
+    def wrapper(client: Any, request: Any) -> Any:
+        if (seen := _observe(request)) is None:
+            return send(client, request)
+        token = observer.set(None)  # a transport may itself use a client
+        try:
+            response = send(client, seen.request)
+        except BaseException as error:
+            seen.failed(error)
+            raise
+        finally:
+            observer.reset(token)
+        seen.answered(response, is_async=False)
+        if response.status_code == errors.TOO_MANY_REQUESTS:
+            response.read()
+            _stop_futile_retries(response)
+        return response
+
+    return wrapper
+
+
+def _asynchronous(send: Any) -> Any:
+    @functools.wraps(send)
+    async def wrapper(client: Any, request: Any) -> Any:
+        if (seen := _observe(request)) is None:
+            return await send(client, request)
+        outer = observer.get()
+        observer.set(None)  # a transport may itself use a client
+        try:
+            response = await send(client, seen.request)
+        except BaseException as error:
+            seen.failed(error)
+            if not isinstance(error, GeneratorExit):  # which arrives in another context
+                observer.set(outer)
+            raise
+        observer.set(outer)
+        seen.answered(response, is_async=True)
+        if response.status_code == errors.TOO_MANY_REQUESTS:
+            await response.aread()
+            _stop_futile_retries(response)
+        return response
+
+    return wrapper
+
+
+def _observe(request: Any) -> Observation | None:
+    begin = observer.get()
+    if begin is None or request.method != "POST":
+        return None
+    url = request.url
+    if (found := read_prompt(url.path, request)) is None:
+        return None
+    seen = begin(found[0], f"{url.scheme}://{url.host}{url.path}")
+    if seen is not None:
+        seen.prepare(request, found[1])
+    return seen
+
+
+def _stop_futile_retries(response: Any) -> None:
+    if errors.TOO_LARGE.encode() in response.content:
+        response.headers["x-should-retry"] = "false"
+
+
+class Observation:
+    """Feeds the response of one request to its exchange, while the client reads it."""
+
+    def __init__(self, exchange: Exchange, asks_for_usage: bool, *, raises_overloads: bool) -> None:
+        self.request: Any = None
+        self._exchange = exchange
+        self._asks_for_usage, self._raises_overloads = asks_for_usage, raises_overloads
+        self._hides_usage = self._wants_stream = self._is_reading = False
+
+    def prepare(self, request: Any, body: dict[str, Any]) -> None:
+        """Choose the request to send. A stream of chat completions has usage only on demand."""
+        self.request, self._wants_stream = request, body.get("stream") is True
+        options = body.get("stream_options", {})
+        self._hides_usage = (
+            self._asks_for_usage
+            and self._wants_stream
+            and request.url.path.endswith("/completions")
+            and isinstance(options, dict)
+            and "include_usage" not in options
+            and not request.headers.get("authorization", "").startswith("AWS4")  # signs the body
+        )
+        if self._hides_usage:
+            content = json.dumps({**body, "stream_options": {**options, "include_usage": True}})
+            headers = request.headers.copy()
+            headers["content-length"] = str(len(content))
+            self.request = type(request)(
+                "POST", request.url, headers=headers, content=content, extensions=request.extensions
+            )
+
+    def failed(self, error: BaseException) -> None:
+        """End a request that got no response."""
+        if errors.is_rejection(error):
+            self._exchange.reject()
+        else:
+            self._exchange.settle()
+
+    def answered(self, response: Any, *, is_async: bool) -> None:
+        """Take a response whose body may be yet to arrive."""
+        if response.status_code >= errors.FIRST_ERROR_STATUS:
+            self._exchange.reject()
+            return
+        if response.status_code >= HTTPStatus.MULTIPLE_CHOICES:  # the next request counts
+            self._exchange.withdraw()
+            return
+        form = response.headers.get("content-type", "")
+        is_stream = "text/event-stream" in form or (self._wants_stream and "json" not in form)
+        self._reply = Reply(is_stream=is_stream, hides_usage=self._hides_usage)
+        if response.is_closed and not is_stream:  # a transport has read it
+            self._feed(response.content)
+            self._finish()
+        elif is_async:
+            self._follow_async(response)
+        else:
+            self._follow(response)
+
+    def _follow(self, response: Any) -> None:
+        read, close = response.iter_bytes, response.close
+
+        def iter_bytes(*args: Any, **kwargs: Any) -> Iterator[bytes]:
+            self._begin_reading(response, "iter_bytes")
+            try:
+                with closing(read(*args, **kwargs)) as chunks:
+                    for chunk in chunks:
+                        if passed := self._feed(chunk):
+                            self._is_reading = False
+                            yield passed
+                            self._is_reading = True
+                if rest := self._finish():
+                    yield rest
+            finally:
+                self._stop(response, "close")
+
+        def closed() -> None:
+            if not self._is_reading:
+                self._stop(response, "close")
+            close()
+
+        response.iter_bytes, response.close = iter_bytes, closed
+
+    def _follow_async(self, response: Any) -> None:
+        read, close = response.aiter_bytes, response.aclose
+
+        async def aiter_bytes(*args: Any, **kwargs: Any) -> AsyncIterator[bytes]:
+            self._begin_reading(response, "aiter_bytes")
+            try:
+                async with aclosing(read(*args, **kwargs)) as chunks:
+                    async for chunk in chunks:
+                        if passed := self._feed(chunk):
+                            self._is_reading = False
+                            yield passed
+                            self._is_reading = True
+                if rest := self._finish():
+                    yield rest
+            finally:
+                self._stop(response, "aclose")
+
+        async def closed() -> None:
+            if not self._is_reading:
+                self._stop(response, "aclose")
+            await close()
+
+        response.aiter_bytes, response.aclose = aiter_bytes, closed
+
+    def _begin_reading(self, response: Any, reader: str) -> None:
+        """While it reads, the library closes the response itself, before the last bytes are fed."""
+        vars(response).pop(reader, None)
+        self._is_reading = True
+
+    def _feed(self, data: bytes) -> bytes:
+        reply = self._exchange.reply = self._reply
+        data = reply.feed(data)
+        if reply.has_ended:
+            self._exchange.settle()
+            if self._raises_overloads and reply.is_stream and errors.is_overload_event(reply.error):
+                raise Overloaded(f"the model's stream ended with an error: {reply.error}")
+        return data
+
+    def _finish(self) -> bytes:
+        self._exchange.reply = self._reply
+        rest = self._reply.finish()
+        self._exchange.settle()
+        return rest
+
+    def _stop(self, response: Any, closer: str) -> None:
+        vars(response).pop(closer, None)
+        self._exchange.settle()

@@ -1,0 +1,90 @@
+"""What an HTTP request asks of a model."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, Final, NamedTuple
+
+import pydantic_core
+
+from coord.integrations.model_calls.budgets import Tokens
+
+# The paths of the calls that providers bill by tokens. Google and Bedrock name the model there.
+_BILLED: Final = re.compile(
+    r"/(?:completions|responses|responses/compact|embeddings|images/generations|messages"
+    r"|interactions)$"
+    r"|/(?P<google>[^/:]+):(?:(?:generate|streamGenerate|embed)Content|batchEmbedContents"
+    r"|rawPredict|streamRawPredict)$"
+    r"|/model/(?P<bedrock>.+)/invoke(?:-with-response-stream)?$"
+)
+_PROMPT_FIELDS: Final = frozenset(
+    {"messages", "input", "prompt", "contents", "content", "requests", "previous_response_id"}
+)
+_OUTPUT_LIMITS: Final = ("max_completion_tokens", "max_output_tokens", "max_tokens")
+
+_CHARS_PER_TOKEN: Final = 4
+_ATTACHMENT_CHARS: Final = 4_000  # a longer text without spaces is an encoded file
+TYPICAL_OUTPUT_TOKENS: Final = 500
+
+
+class Prompt(NamedTuple):
+    """A request to a model. `estimate` is a guess at the tokens that it will be billed."""
+
+    model: str
+    estimate: Tokens
+    service_tier: object = None
+    is_background: bool = False  # the usage comes with a later request
+
+
+def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None:
+    """Return what a POST request asks and its body, or None if it is no model call."""
+    found = _BILLED.search(path)
+    if found is None or found["google"] == "count-tokens":
+        return None
+    try:
+        body = _parse(request.content)
+    except (ValueError, RuntimeError):  # the latter if the body is streamed
+        return None
+    if not isinstance(body, dict):
+        return None
+    # Other APIs have such paths too, but do not name a model.
+    model = found["google"] or found["bedrock"] or body.get("model")
+    if model is None and (isinstance(body.get("prompt"), dict) or found[0] == "/interactions"):
+        model = ""  # a stored prompt or agent selects it
+    if not isinstance(model, str) or _PROMPT_FIELDS.isdisjoint(body):
+        return None
+    output = 0 if "embed" in found[0].lower() else _output_estimate(body)
+    estimate = Tokens(estimate_tokens(body), output)
+    is_background = body.get("background") is True and not body.get("stream")
+    return Prompt(model, estimate, body.get("service_tier"), is_background), body
+
+
+def _parse(content: bytes) -> object:
+    try:
+        return pydantic_core.from_json(content)  # five times as fast for a long conversation
+    except ValueError:
+        return json.loads(content)  # it accepts lone surrogates
+
+
+def estimate_tokens(value: object) -> int:
+    """Guess the tokens of the texts in JSON data."""
+    chars, pending = 0, [value]
+    while pending:
+        one = pending.pop()
+        if isinstance(one, str):
+            is_file = len(one) > _ATTACHMENT_CHARS and one.isascii() and " " not in one
+            chars += _ATTACHMENT_CHARS if is_file else len(one)
+        elif isinstance(one, dict):
+            pending += one.values()
+        elif isinstance(one, list):
+            pending += one
+    return chars // _CHARS_PER_TOKEN + 1
+
+
+def _output_estimate(body: dict[str, Any]) -> int:
+    """A request's own limit is often far above what a model writes, so it only caps the guess."""
+    config = body.get("generationConfig")
+    limits = [body.get(name) for name in _OUTPUT_LIMITS]
+    limits.append(config.get("maxOutputTokens") if isinstance(config, dict) else None)
+    return min([TYPICAL_OUTPUT_TOKENS, *(one for one in limits if type(one) is int and one >= 0)])

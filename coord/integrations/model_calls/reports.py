@@ -1,0 +1,148 @@
+"""Usage that the application or a framework reports, which may repeat what a metered client saw."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from dataclasses import dataclass
+from typing import Any, Final
+
+from agentnode import AsyncTaskContext, TaskContext
+from agentnode.handler.adapters import enclosing_steps, state_of
+from coord.client.durations import Duration
+from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
+from coord.integrations.model_calls.exchange import Exchange
+from coord.integrations.model_calls.recording import record, tokens_in
+from coord.integrations.model_calls.tokens import field
+
+_REMEMBERED: Final = 1_000  # the latest requests of each running handler
+
+
+@dataclass(slots=True, eq=False)
+class _Seen:
+    """What is remembered of a request. `exchange` is None once it has ended."""
+
+    steps: tuple[str, ...]
+    exchange: Exchange | None
+    budgets: set[str]
+    tokens: Tokens = Tokens(0, 0)  # noqa: RUF009 - immutable
+    response_id: object = None
+    is_stream: bool = False
+    is_recorded: bool = False
+    is_reported: bool = False  # `charge` has been called for it
+
+    def refresh(self) -> None:
+        exchange = self.exchange
+        if exchange is not None and (reply := exchange.reply) is not None:
+            self.tokens, self.is_stream = exchange.tokens, reply.is_stream
+            self.response_id = reply.summary.get("id")
+
+
+_lock: Final = threading.RLock()  # the garbage collector may end a stream at any time
+
+
+def remember(ctx: AsyncTaskContext | TaskContext, exchange: Exchange) -> None:
+    """Keep a later report of this request's usage from counting it again."""
+    seen = _Seen(enclosing_steps(), exchange, set())
+    with _lock:
+        recent = _recent(ctx)
+        recent.append(seen)
+
+    def on_end(exchange: Exchange) -> None:
+        with _lock:
+            seen.refresh()
+            seen.exchange, seen.budgets = None, set(exchange.prices)
+            seen.is_recorded = exchange.is_recorded
+            if not (seen.is_recorded or seen.tokens.total or seen.is_stream) and seen in recent:
+                recent.remove(seen)
+
+    exchange.on_end.append(on_end)
+
+
+def _recent(ctx: AsyncTaskContext | TaskContext) -> deque[_Seen]:
+    return state_of(ctx).setdefault(__name__, deque(maxlen=_REMEMBERED))
+
+
+def charge(
+    ctx: Any,
+    prices: Prices,
+    reported: object,
+    model: str = "",
+    provider: str = "",
+    latency_ms: Duration | None = None,
+) -> None:
+    """Record and charge a call that has ended, unless that has been done."""
+    tokens = tokens_in(reported)
+    charges: dict[str, int] | None
+    if not issubclass(type(ctx), AsyncTaskContext | TaskContext):  # a test's stand-in
+        charges = amounts(prices, tokens)
+    elif (charges := _rest_of_known_calls(ctx, prices, reported, tokens)) is None:
+        charges = {}
+        try:
+            charges = amounts(prices, tokens)
+        finally:  # it has been paid for, even if a price function fails
+            record(ctx, reported, model, provider, latency_ms, charges)
+        return
+    for name, amount in charges.items():
+        ctx.charge(name, amount)
+
+
+def _rest_of_known_calls(
+    ctx: AsyncTaskContext | TaskContext, prices: Prices, reported: object, tokens: Tokens
+) -> dict[str, int] | None:
+    """Return what is still to be charged if the reported call is recorded, and otherwise None."""
+    with _lock:
+        step = enclosing_steps()[0]
+        own = [one for one in tuple(_recent(ctx)) if step in one.steps]
+        response_id = field(reported, "id") if field(reported, "usage") else None
+        calls = _same_call(own, tokens, response_id) or _adding_up_to(own, tokens)
+        rest: dict[str, int] = {}
+        for one in calls:
+            one.is_reported = True
+            if one.exchange is None and not one.is_recorded:
+                return None  # `rate_limits` has seen it succeed
+            if one.exchange is None:
+                missing = {name: prices[name] for name in prices.keys() - one.budgets}
+                for name, amount in amounts(missing, one.tokens).items():
+                    rest[name] = rest.get(name, 0) + amount
+                one.budgets.update(missing)
+            elif one.exchange.bills:
+                one.exchange.prices = prices | one.exchange.prices
+            else:
+                one.exchange.withdraw()  # it was open only in case that it failed
+                return None
+        return rest if calls else None
+
+
+def _same_call(own: list[_Seen], tokens: Tokens, response_id: object) -> list[_Seen]:
+    """A response is reported once. A stream may be reported with each running total, or with no
+    usage if the application did not ask for any."""
+    repeated: list[_Seen] = []
+    for one in reversed(own):
+        one.refresh()
+        is_unanswered = not (one.is_stream or one.tokens.total)
+        if is_unanswered and (one.exchange is not None or tokens.total):
+            continue
+        if response_id and one.response_id and response_id != one.response_id:
+            continue
+        is_part = tokens.input in (0, one.tokens.input) and tokens.output <= one.tokens.output
+        if one.tokens == tokens or (one.is_stream and is_part):
+            if not one.is_reported:
+                return [one]
+            if one.is_stream and not repeated and tokens.total:
+                repeated = [one]
+    return repeated
+
+
+def _adding_up_to(own: list[_Seen], tokens: Tokens) -> list[_Seen]:
+    """Return consecutive calls with this total, as a framework reports for an agent in a tool."""
+    billed = (one for one in own if one.is_recorded and one.tokens.total)
+    unreported = [one for one in billed if not one.is_reported]
+    starts, read, written = {(0, 0): 0}, 0, 0
+    for end, one in enumerate(unreported, 1):
+        read, written = read + one.tokens.input, written + one.tokens.output
+        start = starts.get((read - tokens.input, written - tokens.output))
+        if start is not None and end - start > 1:
+            return unreported[start:end]
+        starts[read, written] = end
+    return []
