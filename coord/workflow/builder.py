@@ -483,7 +483,7 @@ class WorkflowBuilder:
     def rename(self, node: NodeBuilder, name: str) -> None:
         """Rename a node. Raises ValueError if the name is taken or other nodes already refer to the
         node."""
-        if name in self.nodes:
+        if self.nodes.get(name, node) is not node:
             raise ValueError(f"two nodes are named {name!r}: rename one")
         before = node.name
         node.rename(name)

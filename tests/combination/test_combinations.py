@@ -15,6 +15,7 @@ REGRESSIONS = [
     "submit+children+request+fork",
     "schedule+redrive",
     "schedule+deploy",
+    "node+rename",
 ]
 PAIRS = [
     pytest.param(case, marks=pytest.mark.slow) for case in covering(2) if case not in REGRESSIONS
@@ -50,6 +51,7 @@ def test_triples(origin):
         "node+board+children+key+budget+restore",
         "child+middleware+effect+deploy",
         "mailbox+effect+budget+send+crash",
+        "subscriber+ordered+effect+rename",
     ],
 )
 async def test_a_thousand_runs_in_flight(case):

@@ -127,6 +127,13 @@ def test_workflows_stand_in_each_other_as_deep_as_the_guard_allows() -> None:
         flow.build()
 
 
+def test_a_node_can_be_given_the_name_that_it_has() -> None:
+    """That pins the name before its function is renamed."""
+    flow = WorkflowBuilder("x")
+    flow.rename(flow.task("a", queue="q"), "a")
+    assert list(flow.nodes) == ["a"]
+
+
 def test_two_nodes_of_one_name_are_refused() -> None:
     flow = WorkflowBuilder("x")
     flow.task("a", queue="q")
