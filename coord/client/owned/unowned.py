@@ -8,6 +8,7 @@ from coord.client import Client
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS, Kind
 from coord.client.owned.records import Owner, Record, read_record
+from coord.client.tasks.task_types import CONFLICT_REMEDY, conflict_warning
 
 _LEVEL: Final = 8  # of topics and schedules
 
@@ -30,7 +31,8 @@ def unowned_text(kind: Kind, owner: Owner) -> Unowned:
 
 
 async def unowned_data(client: Client) -> list[Unowned]:
-    """Return the data of a namespace whose owner has disappeared. Raises CoordError."""
+    """Return the data of a namespace whose owner has disappeared, and the task types that seem to
+    have several owners. Raises CoordError."""
     if (await client.cluster.level()).level < _LEVEL:
         return []
     record = await read_record(client) or Record()
@@ -41,6 +43,10 @@ async def unowned_data(client: Client) -> list[Unowned]:
             owner = latest.get(suggested[1:3], suggested)
             if owner.is_dropped or (suggested.function and await _is_gone(cluster, owner)):
                 found.append(unowned_text(kind, owner))
+    shared = {(one.queue, one.name): one for one in await cluster.types("") or () if one.conflicts}
+    for one in shared.values():
+        message = conflict_warning(one).removesuffix(f". {CONFLICT_REMEDY}")
+        found.append(Unowned(message, f"{CONFLICT_REMEDY}."))
     return found
 
 

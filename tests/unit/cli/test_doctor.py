@@ -208,6 +208,7 @@ def answering(cli: Cli, given: Evidence) -> None:
         "queues.list": given.queues,
         "topics.get": NotFoundError("no such topic", "TOPIC_NOT_FOUND"),
         "topics.list": [],
+        "queues.task_types": [],
         "schedules.list": [],
     }
 

@@ -7,6 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from agentnode import Rate
+from coord.client.owned.unowned import unowned_data
 from coord.client.tasks.task_types import type_warnings
 from coord.node.runtime.driver import Driver
 from tests.support.deployments import checked_cluster
@@ -65,6 +66,7 @@ async def test_two_applications_are_reported_while_both_run(cluster, start, logs
     assert await listed(cluster) == ["legal:summarize", "support:summarize"]
     (text,) = await type_warnings(cluster.client.queues.task_types, [("default", "summarize")])
     assert 'Agent(queue="...")' in text
+    assert [". ".join(one) for one in await unowned_data(cluster.client)] == [f"{text}."]
     await support.stop()
     assert await listed(cluster) == []
 
