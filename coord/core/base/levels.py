@@ -85,7 +85,11 @@ new level. The level never goes down.
     level 10  the depth of a limit's key follows from all ancestors, also for nodes and forks;
               a promotion pauses no schedule that was stored without a version, or that another
               application declares; a fork whose board cannot be rewound gets a copy of it;
-              journal entries carry marks; an operator can keep a run's outcomes before it is parked
+              journal entries carry marks; an operator can keep outcomes before a run is parked;
+              tasks that precede the declaration of their type get its options; declared types name
+              their handlers; an empty key-value store is at revision 1;
+              the retry of a parent reaches its failed children, which bulk retries leave to it;
+              a failed task can be retried from a step
 
 Levels up to 9 are released, so their rules must not change.
 
