@@ -485,10 +485,10 @@ class Tasks:
         before: str = "",
         timeout_ms: Duration | None = None,
     ) -> TaskPage:
-        """Return the newest tasks that meet all conditions, without their payloads and results.
-        `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
-        of submission. A call examines a bounded number of tasks, so a page can be short or empty
-        even though the search continues. With `parked`, only parked tasks match."""
+        """Return the newest tasks that meet all conditions, without payloads and results. `error`
+        is part of the last error, ignoring case, and `since_unix_ms` the earliest submission time.
+        A page can be short or empty although the search continues. `parked` matches parked tasks
+        and, if `states` has CLAIMED, those that a worker is trying again."""
         return self._loop.run(
             self._inner.search(
                 queue,

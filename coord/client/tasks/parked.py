@@ -22,10 +22,6 @@ from coord.client import (
 from coord.client.journal_types import SKIPPED_DECISION
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
-from coord.client.tasks.convert import task_from
-from coord.client.tasks.tasks import LIST_TASKS
-from coord.client.transport.errors import UnimplementedError
-from coord.pb import task_pb2 as pb
 
 T = TypeVar("T")
 
@@ -43,31 +39,23 @@ async def parked_tasks(
     """Yield the parked tasks that match a filter, newest first. With `tried`, include those that a
     worker has claimed since, and may be about to park again."""
     states = where.states or (*_UNCLAIMED, *[TaskState.CLAIMED] * tried)
-    request = pb.ListTasksRequest(
-        queue=where.queue,
-        states=[pb.TaskState.Name(one) for one in states],
-        limit=500,
-        omit_payload=True,
-        search=pb.TaskSearch(
+    before = ""
+    while True:
+        page = await client.tasks.search(
+            where.queue,
+            states,
             type=where.type,
             labels=where.labels,
             since_unix_ms=where.since_unix_ms,
             parked=True,
-            tried=tried,
-        ),
-    )
-    while True:
-        reply = await client._core.read(LIST_TASKS, request, None)
-        tasks = [task_from(one) for one in reply.tasks]
-        is_filtered = all(one.parked or one.state is TaskState.CLAIMED for one in tasks)
-        if not is_filtered or not reply.HasField("next_task_id"):
-            raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
-        for task in tasks:
+            limit=500,
+            before=before,
+        )
+        for task in page.tasks:
             if not where.until_unix_ms or task.submitted_unix_ms < where.until_unix_ms:
                 yield task
-        if not reply.next_task_id:
+        if not (before := page.next_before):
             return
-        request.after_task_id = reply.next_task_id
 
 
 def blocked_by(task: Task) -> str:

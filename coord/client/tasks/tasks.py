@@ -318,10 +318,10 @@ class Tasks(HeldTasks, TaskRecovery, TaskApprovals, TaskPriorities):
         before: str = "",
         timeout_ms: Duration | None = None,
     ) -> TaskPage:
-        """Return the newest tasks that meet all conditions, without their payloads and results.
-        `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
-        of submission. A call examines a bounded number of tasks, so a page can be short or empty
-        even though the search continues. With `parked`, only parked tasks match."""
+        """Return the newest tasks that meet all conditions, without payloads and results. `error`
+        is part of the last error, ignoring case, and `since_unix_ms` the earliest submission time.
+        A page can be short or empty although the search continues. `parked` matches parked tasks
+        and, if `states` has CLAIMED, those that a worker is trying again."""
         request = pb.ListTasksRequest(
             queue=queue,
             states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
@@ -329,11 +329,17 @@ class Tasks(HeldTasks, TaskRecovery, TaskApprovals, TaskPriorities):
             after_task_id=before,
             omit_payload=True,
             search=pb.TaskSearch(
-                type=type, labels=labels, error=error, since_unix_ms=since_unix_ms, parked=parked
+                type=type,
+                labels=labels,
+                error=error,
+                since_unix_ms=since_unix_ms,
+                parked=parked,
+                tried=TaskState.CLAIMED in states,
             ),
         )
         reply = await self._core.read(LIST_TASKS, request, timeout_ms)
-        is_unfiltered = parked and not all(one.parked for one in reply.tasks)
+        unclaimed = (one for one in reply.tasks if one.state != pb.TASK_STATE_CLAIMED)
+        is_unfiltered = parked and not all(one.parked for one in unclaimed)
         if is_unfiltered or not reply.HasField("next_task_id"):
             raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
         return TaskPage(tuple(map(task_from, reply.tasks)), reply.next_task_id)
