@@ -286,6 +286,7 @@ async def test_a_run_that_died_at_level_9_recovers_once_the_level_is_raised(monk
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.timeout(600)
 async def test_a_retry_survives_a_crash_anywhere():
     async def test(cluster):
         calls.clear()
@@ -305,7 +306,12 @@ async def research(ctx: Context, run: int, width: int) -> int:
 
 @pytest.mark.parametrize(
     ("count", "width"),
-    [pytest.param(4, 4, marks=pytest.mark.slow), pytest.param(1_000, 20, marks=pytest.mark.long)],
+    [
+        pytest.param(4, 4, marks=pytest.mark.slow),
+        pytest.param(
+            1_000, 20, marks=[pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(1_800)]
+        ),
+    ],
 )
 async def test_one_command_recovers_many_runs_despite_crashes_and_a_failover(count, width):
     calls.clear()
