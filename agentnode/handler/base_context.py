@@ -286,8 +286,9 @@ class BaseContext:
         The property also checks the clock, so it is accurate even right after the process was
         suspended.
         """
-        self._held.sees_cancellation = True
-        return self._held.is_cancelled
+        if is_cancelled := self._held.is_cancelled:
+            self._held.sees_cancellation = True
+        return is_cancelled
 
     def check_cancelled(self) -> None:
         """Raise TaskCancelledError if this attempt was cancelled."""

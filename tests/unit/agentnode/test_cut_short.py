@@ -80,6 +80,7 @@ async def test_a_step_that_never_saw_the_cancellation_is_recorded():
     cancelled = threading.Event()
 
     def unaware(_: object, ctx):
+        assert not ctx.is_cancelled
         return ctx.step(lambda: cancelled.wait(10), key="paid")
 
     assert await steps_after_a_drain(unaware, cancelled.set) == ("completed", [b"true"])
