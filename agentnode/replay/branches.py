@@ -66,6 +66,7 @@ class Origin(NamedTuple):
     cleanup: bool
     inside: str  # the part of the call's identity that names the enclosing step
     order: int  # counts the branch's calls of this function, or else those from this site
+    failed_children: tuple[str, ...] = ()  # those whose exceptions the caller is handling
 
 
 class Branches:

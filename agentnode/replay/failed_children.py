@@ -2,7 +2,8 @@
 
 After a retry of the task, a failed child runs again when the replay needs its result. That must not
 happen once the handler has caught the failure and made another call, such as a paid fallback. Such
-a failure is *handled*, until it escapes the handler after all."""
+a failure is *handled*. If it escapes the handler after all, the next replay shows whether those
+calls forbid a retry: see `agentnode.replay.raised`."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
-from agentnode.replay.history import DROP_KEY, History, failure_id
+from agentnode.replay.history import DROP_KEY, History
 from agentnode.replay.journal import Journal
 from agentnode.replay.slots import Note, address_in
 from coord.client.journal_types import CHILD_FOLLOW_UP
@@ -38,18 +39,14 @@ def _is_own_call(entry: JournalEntry) -> bool:
 
 def handled_children(entries: Iterable[JournalEntry]) -> set[str]:
     """Return the IDs of the children whose failures are handled."""
-    handled, seen, children = set[str](), set[str](), dict[str, str]()
+    handled, seen = set[str](), set[str]()
     for entry in entries:
         key = entry.stored_key
         if child := child_in(key):
             seen.add(child)
-            children[failure_id(key)] = child
-        elif children and key.startswith(DROP_KEY):
-            drop = json.loads(entry.outcome)
-            if drop["attempt_failed"]:
+        elif seen and key.startswith(DROP_KEY):
+            if json.loads(entry.outcome)["attempt_failed"]:
                 seen.clear()
-                # The first one has escaped. Any other may only be its context.
-                handled.difference_update(children.get(one, "") for one in drop["failures"][:1])
         elif seen and _is_own_call(entry):
             handled |= seen
             seen.clear()

@@ -14,6 +14,7 @@ from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
 from coord.client.journal_types import (
+    ACTED_ON,
     ASIDE_KEY,
     HINT_MARK,
     OBSERVED_HINT,
@@ -70,10 +71,13 @@ def failure_id(key: str) -> str:
     return digest(key, 8)
 
 
-def drop_entry(keys: Iterable[str], *, attempt_failed: bool, token: int) -> tuple[str, bytes]:
+def drop_entry(
+    keys: Iterable[str], *, attempt_failed: bool, token: int, acted_on: Sequence[str] = ()
+) -> tuple[str, bytes]:
     """Return the key and content of an entry that drops the failures under `keys`. If the attempt
-    has failed, it also drops those after the last success."""
-    listed = [failure_id(key) for key in keys]
+    has failed, it also drops those after the last success. `acted_on` (see `Raised`) is for
+    explanations. It shares the list, because released workers fail on any other field."""
+    listed = [*map(failure_id, keys), *[ACTED_ON + one for one in acted_on]]
     content = json.dumps({"attempt_failed": attempt_failed, "failures": listed})
     return f"{DROP_KEY}{token};{digest(content)}", content.encode()
 

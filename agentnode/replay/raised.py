@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import NamedTuple
 
 from agentnode.errors import ReplayError
 from agentnode.replay import failures
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call
 from agentnode.replay.failed_children import child_in
 from agentnode.replay.history import History
 from agentnode.replay.slots import Slot
+from coord.client.journal_types import CHILD_FOLLOW_UP
 
 
 class _Raised(NamedTuple):
@@ -20,12 +24,16 @@ class _Raised(NamedTuple):
 
 class Raised:
     """Maps exceptions to the journal entries that they stand for. `child_retries` has a function
-    for each failed child, by its ID, which returns whether that child runs again after all."""
+    for each failed child, by its ID, which returns whether that child runs again after all.
 
-    __slots__ = ("_by_id", "child_retries")
+    `acted_on` has the children whose failures the handler has answered with an action or decision,
+    such as a refund. That stays true, so a retry of the task must not run them again."""
+
+    __slots__ = ("_by_id", "acted_on", "child_retries")
 
     def __init__(self) -> None:
         self._by_id: dict[int, _Raised] = {}
+        self.acted_on: set[str] = set()
         self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}
 
     def __contains__(self, error: BaseException) -> bool:
@@ -46,6 +54,19 @@ class Raised:
         raised = (self._by_id.get(id(one)) for one in failures.chain_of(error))
         return [one.key for one in raised if one is not None]
 
+    def with_children(self, origin: Origin) -> Origin:
+        """Complete the origin of a call in an `except` or `finally` block. A branch that such a
+        block has started has no current exception, so it may be about any failed child."""
+        error, children = sys.exception(), tuple(self.child_retries)
+        if error is not None and children:
+            children = tuple(filter(None, map(child_in, self.keys_in(error))))
+        return origin._replace(failed_children=children) if children else origin
+
+    def note_commitment(self, call: Call, origin: Origin) -> None:
+        """Note a commitment in such a block. A wait for a child or a board write undoes nothing."""
+        if not (CHILD_FOLLOW_UP.match(call.identity) or call.identity.startswith("board.")):
+            self.acted_on.update(origin.failed_children)
+
     def lost_type(self, escaped: BaseException | None, history: History) -> ReplayError | None:
         """Return an error if a failure that the handler once caught has escaped for lack of its
         class. Dropping it would make the step run again, with another outcome."""
@@ -59,7 +80,7 @@ class Raised:
         """Return whether the handler has failed because of a child that runs again after all."""
         retried = False
         for child in [child_in(one.key) for one in self._causes(escaped)]:
-            if retry := self.child_retries.pop(child, None):
+            if child not in self.acted_on and (retry := self.child_retries.pop(child, None)):
                 with contextlib.suppress(Exception):  # the attempt then fails as usual
                     retried |= await retry()
         return retried

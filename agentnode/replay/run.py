@@ -279,7 +279,8 @@ class Run:
         """Return where the current call is made. A step passes its function."""
         scope = current_step()
         own = scope if scope is not None and scope.owner is self else None
-        return self.branches.origin(own, "" if function is None else name_of(function))
+        origin = self.branches.origin(own, "" if function is None else name_of(function))
+        return self.raised.with_children(origin) if origin.cleanup else origin
 
     def read_checkpoint(self) -> bytes:
         """Return the checkpoint. From now on, the handler may skip recorded calls."""
@@ -358,6 +359,8 @@ class Run:
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit | None:
         """Note that a call has got its slot. Return what the guard needs, if there is one."""
         visit = None
+        if origin.failed_children and (commits or is_child(call)):
+            self.raised.note_commitment(call, origin)
         if self.guard is not None or (origin.cleanup and self.source):
             with self._lock:
                 self.guard = self.guard or Guard(self, ())
@@ -479,8 +482,8 @@ class Run:
 
     def dropping(self, keys: list[str], *, attempt_failed: bool) -> JournalWrite:
         """Return the item that drops failures: see `drop_entry`."""
-        token = self.held.claim.fencing_token
-        entry = drop_entry(keys, attempt_failed=attempt_failed, token=token)
+        token, acted_on = self.held.claim.fencing_token, sorted(self.raised.acted_on)
+        entry = drop_entry(keys, attempt_failed=attempt_failed, token=token, acted_on=acted_on)
         return JournalWrite(JournalState.STEP, *entry)
 
     def learn(self, written: Written) -> None:

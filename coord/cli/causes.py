@@ -27,6 +27,8 @@ async def find_cause(client: Client, run: AnyRun | None) -> Cause:
         advice, facts = _advice(failure), dict[str, object]()
         if len(failure.path) > 1 or failure.place:
             facts = {"failed first": failure.summary, "called by": _callers(failure.path)}
+        if failure.warning:
+            advice = f"{failure.warning}:\n{advice}"
         if failure.commands or isinstance(run, Task):
             facts["what to do"] = Lines(advice)
         return Cause(facts, {"first_failure": failure.as_json(), "advice": advice})

@@ -39,6 +39,9 @@ CHANGED_REASON: Final = "the replay differs from the journal: "
 SKIPPED_DECISION: Final = "--keep never skips a decision"
 """Appears in the reason if the new code leaves out a recorded approval or wait."""
 
+ACTED_ON: Final = "acted on "
+"""In a list of dropped failures, this precedes the ID of a child that a retry leaves failed."""
+
 CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
 """Matches the keys of the calls with which a handler submits, awaits or cancels a child."""
 

@@ -13,7 +13,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from coord.client.journal_types import JournalEntry, JournalState, is_discarded, summary_of
+from coord.client.journal_types import (
+    ACTED_ON,
+    JournalEntry,
+    JournalState,
+    is_discarded,
+    summary_of,
+)
 from coord.client.runs.entries import is_internal, note_of
 from coord.client.tasks.recovery.rewinding import can_retry_from
 from coord.client.transport.errors import CoordError
@@ -49,6 +55,19 @@ def failed_children(entries: Sequence[JournalEntry]) -> list[str]:
         elif _has_succeeded(entry) or (call and call[2] == "start"):
             found.clear()
     return [*dict.fromkeys(found)]
+
+
+async def children_acted_on(
+    client: Client, task: Task, entries: Sequence[JournalEntry]
+) -> Sequence[str]:
+    """Return the IDs of the failed children that a retry of the task leaves as they are, because
+    its handler has acted on their failures."""
+    for entry in [one for one in entries if one.hint.startswith("drop;")][-1:]:
+        found = await client.journal.read(task.task_id, after=entry.number - 1, limit=1)
+        with suppress(ValueError, LookupError, TypeError):
+            listed = map(str, json.loads(found[0].outcome)["failures"])
+            return [one.removeprefix(ACTED_ON) for one in listed if one.startswith(ACTED_ON)]
+    return ()
 
 
 async def failed_call(

@@ -6,9 +6,15 @@ import re
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from coord.client.diagnosis.calls import failed_call, failed_children, fatal_outcome
+from coord.client.diagnosis.calls import (
+    children_acted_on,
+    failed_call,
+    failed_children,
+    fatal_outcome,
+)
 from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run, run_json
 from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.runs.entries import call_name
@@ -41,7 +47,8 @@ class Failure(NamedTuple):
     that has failed with it. `call` is the step or effect that raised the error, if any. `outcome`
     is the recorded outcome that a plain retry would fail on again, and `rerun` previews the retry
     that discards it. Retrying the runs in `retried`, usually only one, recovers `top`. There are
-    none if its workflow cannot be resumed."""
+    none if its workflow cannot be resumed. `acted_on` are those whose parents have answered their
+    failures with an action or decision."""
 
     path: tuple[AnyRun, ...]
     top: AnyRun
@@ -49,6 +56,7 @@ class Failure(NamedTuple):
     outcome: JournalEntry | None = None
     rerun: RunChange | None = None
     retried: tuple[AnyRun, ...] = ()
+    acted_on: tuple[AnyRun, ...] = ()
 
     @property
     def origin(self) -> AnyRun:
@@ -75,6 +83,17 @@ class Failure(NamedTuple):
         """The origin, the place and the error in one line."""
         what = f"{described(self.origin)} {self.place}".rstrip()
         return f"{what}: {self.error}" if self.error else what
+
+    @property
+    def warning(self) -> str:
+        """Why a retry may be wrong, or ""."""
+        if not self.acted_on:
+            return ""
+        child = self.acted_on[0]
+        return (
+            f"Task {_parent_of(child)[1]} has acted on the failure of {id_of(child)}, for example"
+            " with a refund or an approval. A retry does not undo that, so check its journal first"
+        )
 
     @property
     def commands(self) -> list[str]:
@@ -113,8 +132,10 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
         children = await _failed_children(client, child)
     callers = await _failed_callers(client, run)
     failure = Failure(tuple(path), (run, *callers)[-1])
-    retried = await _runs_to_retry(client, [*reversed(path), *callers])
-    origin, failure = failure.origin, failure._replace(retried=tuple(retried))
+    upward = [*reversed(path), *callers]
+    acted_on = await _acted_on(client, upward)
+    retried = await _runs_to_retry(client, upward, acted_on)
+    origin, failure = failure.origin, failure._replace(retried=tuple(retried), acted_on=acted_on)
     if isinstance(origin, Task) and origin.state is TaskState.DEAD and not children:
         with suppress(NotFoundError):  # it was retried or purged meanwhile
             return await _with_calls(client, failure, origin)
@@ -197,7 +218,19 @@ async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
     return failure
 
 
-async def _runs_to_retry(client: Client, upward: Sequence[AnyRun]) -> list[AnyRun]:
+async def _acted_on(client: Client, upward: Sequence[AnyRun]) -> tuple[AnyRun, ...]:
+    found = []
+    for child, parent in pairwise(upward):
+        if isinstance(parent, Task):
+            with suppress(NotFoundError):  # it was purged meanwhile
+                ids = await children_acted_on(client, parent, await _journal(client, parent))
+                found += [child] if id_of(child) in ids else []
+    return tuple(found)
+
+
+async def _runs_to_retry(
+    client: Client, upward: Sequence[AnyRun], acted_on: Sequence[AnyRun]
+) -> list[AnyRun]:
     """Return which of a failed run and its ancestors must be retried, the innermost first."""
     top = upward[-1]
     if is_node(top):  # its workflow has continued without it
@@ -209,7 +242,7 @@ async def _runs_to_retry(client: Client, upward: Sequence[AnyRun]) -> list[AnyRu
     below = [one for one in upward[:-1] if not is_node(one)]
     if below and await _has_deep_retries(client):
         # A retry does not undo the decision to cancel a child.
-        below = [one for one in below if str(one.state) == "cancelled"]
+        below = [one for one in below if str(one.state) == "cancelled" or one in acted_on]
     return [*below, top]
 
 

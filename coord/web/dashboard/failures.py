@@ -47,6 +47,8 @@ def failure_links(visit: Visit, failure: Failure, first: Link | None = None) -> 
             steps = [f"{call_name(one)} (entry {one.number})" for one in failure.rerun.discards]
             text += f" A retry from here discards and repeats {', '.join(steps)}."
         links.append(_step_link(visit, failure, failure.outcome, text))
+    if failure.warning:
+        links[-1] = replace(links[-1], text=f"{links[-1].text} {failure.warning}.")
     if remedy := recovery(visit, failure):
         links[-1] = _with(links[-1], remedy)
     return [*links[:-1], replace(links[-1], root=True)]

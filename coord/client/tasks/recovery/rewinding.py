@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from coord.client.journal_types import (
     ASIDE_KEY,
     CHILD_FOLLOW_UP,
+    PARKED_KEY,
     JournalEntry,
     JournalState,
     is_aside,
@@ -25,6 +26,8 @@ _WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
 _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
 _KINDS: Final = ("step", "effect", "wait")
 _KEY_READ: Final = ": key read 0"  # ends the aside of a step that has read its idempotency key
+_DRAWS: Final = ("step ctx.uuid:", "step ctx.random:")
+_RETRY_NOTE: Final = f"{PARKED_KEY}retry;"
 _HINT_FIELDS: Final = 10
 _SAME_CHARS: Final = 160  # workers shorten the names of calls that are much longer
 
@@ -113,7 +116,7 @@ def splits_graph(discards: Sequence[JournalEntry]) -> bool:
 def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, Any]:
     """Return the note for a retry from a step. Later steps and decisions are dropped, and so are
     the steps inside it. Actions are passed, which includes a step that has read its idempotency
-    key."""
+    key. So are random values, because they may be the keys of such actions."""
     calls = [call for call in map(_call_of, entries) if call is not None]
     first = next(call for call in calls if call.entry.number == start.number)
     later = [call for call in calls if call.entry.number > start.number]
@@ -124,10 +127,17 @@ def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, 
     }
     repeated, passed = {first.short_name}, {}
     kept = _siblings(first, later, calls)
+
+    def is_passed(call: _Call) -> bool:
+        is_final = call.name[:_SAME_CHARS] in keyed or call.name.startswith(_DRAWS)
+        return call.name != first.name and (call.is_action or (is_final and not call.note))
+
+    for call in filter(is_passed, _left_by_retries(calls, entries)):
+        passed[call.short_name] = call.entry.number
     for call in [*_inside(first, calls), *later]:
         if call.name == first.name or call.name in kept:
             continue
-        if call.is_action or (not call.note and call.name[:_SAME_CHARS] in keyed):
+        if is_passed(call):
             passed[call.short_name] = call.entry.number
         elif call.is_decision or call.name.startswith("step "):
             repeated.add(call.short_name)
@@ -147,6 +157,14 @@ def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, 
         "signals": sorted({one.signal for one in unread if not one.signal.startswith("$")}),
         "passes": sorted(passed.values()),
     }
+
+
+def _left_by_retries(calls: Sequence[_Call], entries: Sequence[JournalEntry]) -> list[_Call]:
+    """Return the calls that earlier retries from a step have left. A step that ran again has a
+    higher number than they do, although the handler may make them after it."""
+    end = max((one.number for one in entries if one.stored_key.startswith(_RETRY_NOTE)), default=0)
+    start = min((one.number for one in entries if is_discarded(one)), default=end)
+    return [call for call in calls if start < call.entry.number < end]
 
 
 def _inside(outer: _Call, calls: Sequence[_Call]) -> list[_Call]:
