@@ -75,10 +75,14 @@ class Defaults:
 
 def earlier_forms(value: object, data: bytes) -> Iterator[bytes]:
     """Yield the earlier forms of a value whose JSON is `data`."""
-    if not isinstance(value, bytes):
+    if isinstance(value, bytes):
+        return
+    try:
         defaults, parsed = Defaults(), pydantic_core.from_json(data)
-        defaults.find(value, parsed)
-        yield from (to_json(parsed) for _ in defaults.omissions())
+    except ValueError:  # plain data with a lone surrogate, or very deep
+        return
+    defaults.find(value, parsed)
+    yield from (to_json(parsed) for _ in defaults.omissions())
 
 
 def is_default(value: object, default: object) -> bool:

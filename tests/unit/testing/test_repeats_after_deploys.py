@@ -184,3 +184,10 @@ async def test_a_handlers_message_is_a_duplicate(cluster):
     await cluster.client.mailboxes.send("inbox", request(Old), message_id="m")
     async with cluster.work(agent):
         assert await (await forward.submit()).result()
+
+
+async def test_text_that_only_plain_json_can_hold_is_still_a_conflict(cluster):
+    await cluster.client.topics.publish("notes", "\ud800 first", message_id="m")
+    with pytest.raises(FailedPreconditionError) as refused:
+        await cluster.client.topics.publish("notes", "\ud800 second", message_id="m")
+    assert refused.value.reason == "IDEMPOTENCY_CONFLICT"
