@@ -21,6 +21,7 @@ from coord.client.owned.unowned import Unowned, unowned_text
 from coord.common import clock
 
 _RECHECK_S: Final = 2.0
+_MAX_MOVE_S: Final = 30 * 60.0  # how long the workers of both queues may run side by side
 _PARTIAL: Final = {one.word for one in KINDS if one.is_partial}
 
 _in_process: WeakSet[Owners] = WeakSet()
@@ -50,6 +51,13 @@ class _Known:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     outcomes: dict[Declared, Outcome] = field(default_factory=dict)
     recheck_s: float = 0.0
+    overlaps_since_s: dict[Owner, float] = field(default_factory=dict)
+
+    def lasting(self, overlaps: Iterable[Owner]) -> list[Owner]:
+        """Note the current overlaps, and return those that have lasted too long for a move."""
+        now_s, earlier = clock.now_s(), self.overlaps_since_s
+        self.overlaps_since_s = since = {one: earlier.get(one, now_s) for one in overlaps}
+        return sorted(one for one in since if now_s - since[one] >= _MAX_MOVE_S)
 
 
 class Owners:
@@ -88,10 +96,15 @@ class Owners:
         return outcome
 
     async def claim(self, client: Client) -> None:
-        """Decide and record the names, as a starting worker does. Raises CoordError."""
+        """Decide and record the names, as a starting worker does. During a move, wait and look
+        again, because a chat would only do so for its next message. Raises CoordError."""
         known = self._known.setdefault(client, _Known())
         async with known.lock:
             if not known.outcomes:
+                await self._update(client, known, None, is_preview=False)
+        while known.overlaps_since_s:
+            await asyncio.sleep(_MAX_MOVE_S + _RECHECK_S)
+            async with known.lock:
                 await self._update(client, known, None, is_preview=False)
 
     async def preview(self, client: Client) -> Preview:
@@ -115,7 +128,10 @@ class Owners:
             program = self._program(asked)
             decision = Decision(program, Cluster(client, record.owners if record else ()))
             outcomes = await decision.make()
-            if is_preview or record is None or await self._record(client, record, decision):
+            if is_preview or record is None:
+                break
+            owners = [*self._entries(record.owners, decision), *known.lasting(decision.overlaps)]
+            if await self._record(client, record, owners):
                 break
         for one, outcome in outcomes.items():
             earlier = known.outcomes.get(one)
@@ -125,9 +141,8 @@ class Owners:
                     _log(one, outcome)
         known.recheck_s = clock.now_s() + _RECHECK_S
 
-    async def _record(self, client: Client, record: Record, decision: Decision) -> bool:
+    async def _record(self, client: Client, record: Record, owners: list[Owner]) -> bool:
         """Return False if another process has changed the record."""
-        owners = self._entries(record.owners, decision)
         try:
             if owners != list(record.owners):
                 await write_record(client, Record(owners, record.offset))

@@ -12,7 +12,7 @@ from agentnode.base.outcome import HeldBackError
 from agentnode.ownership.declared import Declared
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import SCHEDULE
-from coord.client.owned.records import Owner
+from coord.client.owned.records import Owner, overlap_of
 
 Outcome = str | HeldBackError
 """The name of a declaration's data, or the reason why it has none yet."""
@@ -40,6 +40,7 @@ class Decision:
     program: Program
     cluster: Cluster
     outcomes: dict[Declared, Outcome] = field(default_factory=dict)
+    overlaps: set[Owner] = field(default_factory=set)  # the moves that wait for former workers
     _users: dict[tuple[str, str, str], Declared] = field(default_factory=dict)
 
     async def make(self) -> dict[Declared, Outcome]:
@@ -190,7 +191,15 @@ class Decision:
     async def _check_has_left(self, one: Declared, former: Owner) -> None:
         """While it has workers, the former queue may be a second deployment of the same code."""
         data = one.kind.describe(one.scope, former.name)
+        overlap = overlap_of(former, one.function, one.queue)
+        if self.cluster.has_recorded(overlap):
+            raise HeldBackError(
+                f"{_held(one)}: it has run alongside {former.function!r} in queue {former.queue!r}"
+                f" for too long to be a move, so it does not take over {data}."
+                f" {_choice(one, former)}"
+            )
         if await self.cluster.has_workers(former):
+            self.overlaps.add(overlap)
             raise HeldBackError(
                 f"{_held(one)} until the workers of {former.function!r} in queue {former.queue!r}"
                 f" have stopped, and then takes over {data}. {_choice(one, former)}",

@@ -36,6 +36,10 @@ class Cluster:
         """Return the recorded owners, oldest first."""
         return self._recorded.get((kind.word, scope), ())
 
+    def has_recorded(self, entry: Owner) -> bool:
+        """Return whether the record has this entry."""
+        return entry in self._recorded.get((entry.kind, entry.scope), ())
+
     async def stored(
         self, kind: Kind, scope: str, names: Collection[str]
     ) -> dict[str, Owner] | None:

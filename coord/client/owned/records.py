@@ -34,6 +34,12 @@ class Owner(NamedTuple):
     is_dropped: bool = False  # the application's latest code no longer declares it
 
 
+def overlap_of(owner: Owner, function: str, queue: str) -> Owner:
+    """Return the entry which says that a function in another queue is a second deployment of an
+    owner, and not its successor."""
+    return Owner("overlap", owner.queue, owner.function, function, queue)
+
+
 class Record(NamedTuple):
     """The owners, oldest first, and the offset of their message."""
 

@@ -193,6 +193,25 @@ async def test_a_rolling_move_waits_for_the_old_workers(app, logged):
     app.check()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [Subscriber, Schedule, Chat])
+async def test_a_second_deployment_takes_nothing_while_the_first_restarts(cluster, kind, logged):
+    production, staging = kind(cluster), kind(cluster)
+    await production.deploy()
+    waiting = await staging.start(staging.build(queue="staging"))
+    await cluster.advance(31 * 60)
+    await asyncio.gather(production.workers.stop(), waiting.stop())
+    await staging.start(staging.build(queue="staging"))
+    await staging.use()
+    await production.deploy()
+    assert (staging.ledger, len(production.ledger) > 1) == ([], True)
+    assert "for too long to be a move" in logged()
+    assert await unowned_data(cluster.client) == []
+    await production.workers.stop()
+    await staging.deploy(queue="staging", **{staging.option: staging.stored})  # it was a move
+    assert staging.ledger
+
+
 @pytest.mark.parametrize("kind", [Subscriber, Chat])
 async def test_a_move_does_not_overtake_the_former_queue(cluster, kind, logged):
     app = kind(cluster)
