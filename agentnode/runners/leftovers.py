@@ -15,7 +15,9 @@ def warn_of_leftovers(
     one with the default name of `@agent.schedule` counts as formerly declared."""
     claim = held.claim
     name = claim.labels.get(SCHEDULE_LABEL)
-    if name and name not in registry.schedules and name in (claim.type, *registry._workflows):
+    is_renamed = name in handler.aliases and handler.name in registry.schedules
+    is_declared = name in registry.schedules or is_renamed
+    if name and not is_declared and name in (claim.type, *registry._workflows):
         warnings.warn(
             held,
             "schedule",

@@ -192,6 +192,28 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
     assert warned("coord schedule delete") == is_wrong
 
 
+@both_ways
+async def test_the_queued_runs_of_a_renamed_schedule(cluster, warned, is_wrong):
+    old, new, ran = Agent(), Agent(), []
+
+    @old.schedule(every_ms=2_000)
+    async def sweep() -> None: ...
+
+    @new.task(aliases=["sweep"])
+    async def clean() -> None:
+        ran.append(True)
+
+    if not is_wrong:
+        new.schedule(every_ms=2_000)(clean)
+    async with cluster.work(old):
+        await cluster.advance(1)
+    await cluster.advance(5)
+    cluster.work(new)
+    await cluster.advance(0.5)
+    assert ran
+    assert warned("coord schedule delete") == is_wrong
+
+
 @pytest.mark.parametrize("limit", [{}, {"concurrency": 2}, {"rate": Rate(5, 1_000)}])
 async def test_a_rename_that_splits_a_limit(cluster, warned, limit):
     agent = Agent()
