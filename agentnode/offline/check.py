@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shlex
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
@@ -118,11 +119,28 @@ class Check:
 
     async def _check_owners(self) -> None:
         """A hold that ends when the old workers have stopped is part of a normal move."""
-        held, left = await self.registry._owners.preview(self.client)
+        held, left, former_queues = await self.registry._owners.preview(self.client)
         for one in held:
             (self.report.warnings if one.is_temporary else self.report.held_back).append(str(one))
         if not self.report.held_back:
             self.report.warnings += [f"{one.message}. {one.advice}" for one in left]
+        for queue in sorted(former_queues.difference(self.queues)):
+            if task_id := await self._first_run_in(queue):
+                self.report.warnings.append(
+                    f"queue {queue!r} has unfinished runs of this code, such as {task_id}, which do"
+                    f" not move. Check them with `--queues {shlex.quote(queue)}`, and keep a worker"
+                    " on that queue until they have finished"
+                )
+
+    async def _first_run_in(self, queue: str) -> str:
+        """Mailbox agents do not count, because they move by themselves."""
+        agents = {one.spec.type for one in self.registry.mailboxes.values()}
+        types = set(self.registry.types) - agents
+        with suppress(NotFoundError, PermissionDeniedError):
+            async for info in unfinished_tasks(self.client, queue):
+                if info.spec.type in types:
+                    return info.task_id
+        return ""
 
     async def _count(self) -> int:
         total = 0

@@ -40,10 +40,12 @@ class Task(Protocol):
 
 
 class Preview(NamedTuple):
-    """What a deploy would do: the declarations that it holds back, and the data that it leaves."""
+    """What a deploy would do: the declarations that it holds back, the data that it leaves, and
+    the queues that its declarations have moved from."""
 
     held: list[HeldBackError]
     left: list[Unowned]
+    former_queues: set[str]
 
 
 @dataclass
@@ -118,7 +120,7 @@ class Owners:
                 kind = next(one for one in KINDS if one.word == owner.kind)
                 if owner.name in (await decision.cluster.stored(kind, owner.scope, ()) or ()):
                     left.append(unowned_text(kind, owner))
-        return Preview(held, left)
+        return Preview(held, left, _former_queues(decision))
 
     async def _update(
         self, client: Client, known: _Known, asked: Declared | None, *, is_preview: bool
@@ -221,6 +223,17 @@ class StoredName:
 
 def _key(owner: Owner) -> tuple[str, ...]:
     return owner[:5]
+
+
+def _former_queues(decision: Decision) -> set[str]:
+    queues = {
+        former.queue
+        for one, outcome in decision.outcomes.items()
+        for former in decision.cluster.recorded(one.kind, one.scope)
+        if former.function in one.names
+        if (former.name == outcome if isinstance(outcome, str) else outcome.is_temporary)
+    }
+    return queues.difference(decision.program.queues)
 
 
 def _held_functions(outcomes: Mapping[Declared, Outcome]) -> set[tuple[str, ...]]:

@@ -25,8 +25,9 @@ def unowned_text(kind: Kind, owner: Owner) -> Unowned:
     return Unowned(
         f"{kind.describe(owner.scope, owner.name)} belongs to {owner.function!r} in queue"
         f" {owner.queue!r}, which is no longer declared",
-        f"If the function was renamed, pass {kind.option}={owner.name!r} to its new declaration."
-        f" Otherwise delete the data with {kind.deletion(owner.scope, owner.name)}.",
+        f"If the function was renamed, pass {kind.option}={owner.name!r} to its new declaration,"
+        f" and aliases={[owner.function]!r} if it is a task. Otherwise delete the data with"
+        f" {kind.deletion(owner.scope, owner.name)}.",
     )
 
 

@@ -184,6 +184,29 @@ async def test_a_move_takes_the_data_along(app, rename):
     app.check()
 
 
+@pytest.mark.parametrize("has_names", [False, True])
+async def test_check_warns_of_the_runs_that_a_move_leaves_behind(app, has_names):
+    new = app.build(queue="billing", **{app.option: app.stored} if has_names else {})
+    await app.client.tasks.submit("shop", type="of_another_application")
+    left = await app.client.tasks.submit("shop", type="app_ping", delay_ms=60_000)
+    advice = f"such as {left.task_id}, which do not move. Check them with `--queues shop`"
+    assert advice in "".join((await checked(app.client, new)).warnings)
+    await app.client.tasks.cancel(left.task_id)
+    assert "do not move" not in "".join((await checked(app.client, new)).warnings)
+
+
+async def test_a_move_with_the_old_names_serves_both_queues(app):
+    """This is the procedure of the guide to deploys."""
+    new = app.build(queue="billing", **{app.option: app.stored})
+    app.agent, workers = new, app.cluster.work(new, queues=["billing", "shop"])
+    await app.cluster.advance(1)
+    await app.use()
+    await app.workers.stop()
+    await app.use()
+    app.check()
+    await workers.stop()
+
+
 async def test_a_rolling_move_waits_for_the_old_workers(app, logged):
     await app.start(app.build(queue="billing"))
     assert "until the workers of 'bill' in queue 'shop' have stopped" in logged()
@@ -342,6 +365,7 @@ async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
     for _ in "recorded", "inferred":
         (found,) = await unowned_data(app.client)
         assert repr(app.stored) in found.message
+        assert "aliases=['bill']" in found.advice
         await app.client.topics.delete(records.TOPIC)
     await app.delete()
     assert await unowned_data(app.client) == []
