@@ -232,7 +232,7 @@ def blocker_json(blocker: Blocker) -> dict[str, Any]:
 
 def blocker_lines(blockers: Iterable[Blocker]) -> list[str]:
     """Return a line for each thing that holds a task: what it is, and what has to happen."""
-    return [f"{one.kind} {one.name}".rstrip() + f": {one.unblocks_when}" for one in blockers]
+    return [f"{one.kind} {one.name}".rstrip() + f": until {one.unblocks_when}" for one in blockers]
 
 
 def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, object]:

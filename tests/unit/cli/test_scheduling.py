@@ -294,7 +294,7 @@ def test_a_worker_is_explained(cli: Cli) -> None:
             }
         ],
     }
-    assert "limit openai: a task that has it ends" in cli("worker", "explain", "7").out
+    assert "limit openai: until a task that has it ends" in cli("worker", "explain", "7").out
 
 
 # ---- tasks and queues
