@@ -202,14 +202,16 @@ class Decision:
             self.overlaps.add(overlap)
             raise HeldBackError(
                 f"{_held(one)} until the workers of {former.function!r} in queue {former.queue!r}"
-                f" have stopped, and then takes over {data}. {_choice(one, former)}",
+                f" have stopped, and then takes over {data}. A new worker that has that queue in"
+                f" --queues counts too. {_choice(one, former)}",
                 is_temporary=True,
             )
         if one.kind.is_ordered and (task_id := await self.cluster.unfinished_task(former)):
             raise HeldBackError(
                 f"{_held(one)}: its tasks could overtake {task_id}, which is unfinished in queue"
-                f" {former.queue!r}. Run a worker for that queue, or cancel such tasks. To take"
-                f" over {data} regardless, pass {one.kind.option}={former.name!r}",
+                f" {former.queue!r}. Run a worker for that queue until such tasks have finished and"
+                f" then stop it, or cancel them. To take over {data} regardless, pass"
+                f" {one.kind.option}={former.name!r}",
                 is_temporary=True,
             )
 
