@@ -16,6 +16,7 @@ REGRESSIONS = [
     "schedule+redrive",
     "schedule+deploy",
     "node+rename",
+    "mailbox+rate+rename",
 ]
 PAIRS = [
     pytest.param(case, marks=pytest.mark.slow) for case in covering(2) if case not in REGRESSIONS

@@ -20,6 +20,8 @@ class Retry(Event):
             await trial.insist(self.resume)
             await asyncio.sleep(60)  # a redrive skips runs that would overlap
             await trial.observe()
+            if run.answer is not None:
+                break  # what is still dead has lost a hedge, and cannot be retried
 
     async def resume(self):
         await self.trial.origin.retry(self.run)

@@ -30,6 +30,12 @@ class Mailbox(Origin):
     def starts(self, run, task):
         return task.spec.labels.get("mailbox") == f"desk/{run.ticket}"
 
+    async def inspect(self, task):
+        """After a rename, a successor takes the place of an instance that has not begun."""
+        run = self.trial.run_of.get(task.task_id)
+        if run and run.root == task.task_id and "its agent has moved" in task.last_error:
+            run.root = ""
+
     async def fork_points(self, run):
         """A fork from before the order was received would wait for a new one."""
         entries = await self.client.journal.read(run.root)
