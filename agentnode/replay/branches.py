@@ -36,13 +36,14 @@ class Branch:
     """A task of the handler. `hint` stands for its function and arguments and for those of its
     ancestors. `work` is its coroutine."""
 
-    __slots__ = ("cleanup", "has_spawned", "hint", "parent", "timeouts", "work")
+    __slots__ = ("cleanup", "has_spawned", "hint", "knows_failures", "parent", "timeouts", "work")
 
     def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
         self.hint = hint
         self.parent = parent
         self.work = work
         self.has_spawned = False
+        self.knows_failures = True  # of children: false if it was started before the first one
         # It was started while an exception was being handled.
         self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)
         self.timeouts: dict[str, Any] | None = None  # see `timeouts.around`
@@ -66,7 +67,7 @@ class Origin(NamedTuple):
     cleanup: bool
     inside: str  # the part of the call's identity that names the enclosing step
     order: int  # counts the branch's calls of this function, or else those from this site
-    failed_children: tuple[str, ...] = ()  # those whose exceptions the caller is handling
+    failed_children: tuple[str, ...] = ()  # those whose failures the caller may be reacting to
 
 
 class Branches:
@@ -80,6 +81,7 @@ class Branches:
         self._describer = describer
         self._root_task: asyncio.Task[Any] | None = None
         self.thread = 0  # the handler's own, if it runs in one
+        self.has_failed_child = False
         self.has_been_busy = False  # see `asides.Given`
         self.cancelled: set[str] = set()  # hints and their stable parts
         self._older_threads: list[threading.Thread] = []
@@ -240,7 +242,7 @@ class Branches:
         self._add(task, Branch(hint, parent, work))
 
     def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
-        self._others[task] = branch
+        self._others[task], branch.knows_failures = branch, self.has_failed_child
         task.add_done_callback(self._ended)
         self.on_activity()
         return branch

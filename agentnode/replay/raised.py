@@ -9,8 +9,9 @@ from typing import NamedTuple
 
 from agentnode.errors import ReplayError
 from agentnode.replay import failures
-from agentnode.replay.branches import Origin
+from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call
+from agentnode.replay.changes.facts import CHILD
 from agentnode.replay.failed_children import child_in
 from agentnode.replay.history import History
 from agentnode.replay.slots import Slot
@@ -29,10 +30,11 @@ class Raised:
     `acted_on` has the children whose failures the handler has answered with an action or decision,
     such as a refund. That stays true, so a retry of the task must not run them again."""
 
-    __slots__ = ("_by_id", "acted_on", "child_retries")
+    __slots__ = ("_by_id", "_failed_kinds", "acted_on", "child_retries")
 
     def __init__(self) -> None:
         self._by_id: dict[int, _Raised] = {}
+        self._failed_kinds = set[str]()
         self.acted_on: set[str] = set()
         self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}
 
@@ -54,17 +56,28 @@ class Raised:
         raised = (self._by_id.get(id(one)) for one in failures.chain_of(error))
         return [one.key for one in raised if one is not None]
 
-    def with_children(self, origin: Origin) -> Origin:
-        """Complete the origin of a call in an `except` or `finally` block. A branch that such a
-        block has started has no current exception, so it may be about any failed child."""
+    def add_child(self, child: str, name: str, retry: Callable[[], Awaitable[bool]]) -> None:
+        """Note that the handler has seen a child fail. `name` is that of its task or workflow."""
+        self.child_retries[child] = retry
+        self._failed_kinds.add(CHILD + name)
+
+    def with_children(self, origin: Origin, branches: Branches) -> Origin:
+        """Add the failed children that a call may react to. An `except` or `finally` block has a
+        current exception. Other code may know any failure, as from `return_exceptions=True`, unless
+        its branch is older than all of them."""
+        if not self.child_retries or not (origin.cleanup or branches.running().knows_failures):
+            return origin
         error, children = sys.exception(), tuple(self.child_retries)
-        if error is not None and children:
+        if error is not None:
             children = tuple(filter(None, map(child_in, self.keys_in(error))))
-        return origin._replace(failed_children=children) if children else origin
+        return origin._replace(failed_children=children)
 
     def note_commitment(self, call: Call, origin: Origin) -> None:
-        """Note a commitment in such a block. A wait for a child or a board write undoes nothing."""
-        if not (CHILD_FOLLOW_UP.match(call.identity) or call.identity.startswith("board.")):
+        """Note a commitment of such a call. A wait for a child or a board write undoes nothing, and
+        neither does a further child of a fan-out."""
+        if CHILD_FOLLOW_UP.match(call.identity) or call.identity.startswith("board."):
+            return
+        if origin.cleanup or call.identity.partition(":")[0] not in self._failed_kinds:
             self.acted_on.update(origin.failed_children)
 
     def lost_type(self, escaped: BaseException | None, history: History) -> ReplayError | None:

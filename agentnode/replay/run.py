@@ -280,7 +280,7 @@ class Run:
         scope = current_step()
         own = scope if scope is not None and scope.owner is self else None
         origin = self.branches.origin(own, "" if function is None else name_of(function))
-        return self.raised.with_children(origin) if origin.cleanup else origin
+        return self.raised.with_children(origin, self.branches)
 
     def read_checkpoint(self) -> bytes:
         """Return the checkpoint. From now on, the handler may skip recorded calls."""

@@ -105,6 +105,50 @@ async def test_a_refunded_or_rejected_order_is_not_shipped(cluster, reaction):
     await check_stays_dead(cluster, await dead_order(cluster, reaction))
 
 
+@task
+async def batch(ctx: Context, reaction: str) -> list[str]:
+    async def ship(what: str) -> str:
+        done = await ctx.call(leaf, what)
+        await ctx.sleep(1_000)
+        return await ctx.once(do, f"bill {done}", key=what)
+
+    results = await asyncio.gather(ship("ship"), ship("other"), return_exceptions=True)
+    if not isinstance(results[0], Exception):
+        return results
+    if reaction == "effect":
+        await ctx.once(do, "refund", key="refund")
+    elif reaction == "branch":
+        await asyncio.create_task(refund_later(ctx))
+    elif reaction == "child":
+        await ctx.call(refunder)
+    else:
+        await ctx.call(leaf, "next")
+    raise results[0]
+
+
+async def refund_later(ctx):
+    await ctx.once(do, "refund", key="refund")
+
+
+@task
+async def refunder(ctx: Context) -> None:
+    await refund_later(ctx)
+
+
+@pytest.mark.parametrize("reaction", ["effect", "branch", "child", "next item"])
+async def test_a_refund_outside_an_except_block_counts_too(cluster, reaction):
+    down.add("ship")
+    run = await batch.submit(reaction)
+    with pytest.raises(TaskFailedError):
+        await run.result(timeout_ms=days(1))
+    down.clear()
+    if reaction != "next item":
+        return await check_stays_dead(cluster, run)
+    await cluster.client.tasks.retry(run.task_id)
+    await cluster.advance(60)
+    assert sorted(ledger) == ["bill other", "bill ship", "next", "other", "ship"]
+
+
 async def test_nor_is_one_that_failed_at_level_9(monkeypatch):
     monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
     async with checked_cluster() as cluster:
