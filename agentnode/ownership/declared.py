@@ -53,7 +53,8 @@ class Declared:
         two of three: the same queue, the same module, and the same code or other tasks."""
         module, body = self._marks
         has_code = former.body == body or _has_siblings(former, tasks)
-        return (former.queue in queues) + (former.module == module) + has_code >= 2
+        has_module = former.module == module and (has_code or not _is_foreign(former, tasks))
+        return (former.queue in queues) + has_module + has_code >= 2
 
     @cached_property
     def _marks(self) -> tuple[str, str]:
@@ -67,7 +68,8 @@ def is_of_application(
 ) -> bool:
     """Like `Declared.resembles`, for an application that may have no such declaration left."""
     has_code = former.function in tasks or _has_siblings(former, tasks)
-    return former.queue in queues and (former.module in modules or has_code)
+    has_module = former.module in modules and not _is_foreign(former, tasks)
+    return former.queue in queues and (has_module or has_code)
 
 
 def module_of(function: Callable[..., Any]) -> str:
@@ -87,6 +89,14 @@ def digest(text: str) -> str:
 def _has_siblings(former: Owner, tasks: Collection[str]) -> bool:
     siblings, present = former.siblings.split(), set(map(digest, tasks))
     return 2 * sum(one in present for one in siblings) > len(siblings)
+
+
+def _is_foreign(former: Owner, tasks: Collection[str]) -> bool:
+    """Many applications have a module `app`. One that has other tasks, none of which remain, is not
+    this one."""
+    siblings = former.siblings.split()
+    is_known = former.function in tasks or not set(map(digest, tasks)).isdisjoint(siblings)
+    return bool(siblings) and not is_known
 
 
 def _words(code: CodeType) -> Iterator[object]:

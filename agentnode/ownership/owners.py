@@ -16,7 +16,7 @@ from agentnode.ownership.rules import Decision, Outcome, Program
 from coord.client import Client
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS
-from coord.client.owned.records import TOPIC, Owner, Record, read_record, write_record
+from coord.client.owned.records import TOPIC, Owner, Record, hold_of, read_record, write_record
 from coord.client.owned.unowned import Unowned, unowned_text
 from coord.common import clock
 
@@ -133,7 +133,7 @@ class Owners:
             if is_preview or record is None:
                 break
             owners = [*self._entries(record.owners, decision), *known.lasting(decision.overlaps)]
-            if await self._record(client, record, owners):
+            if await self._record(client, record, _with_holds(owners, outcomes)):
                 break
         for one, outcome in outcomes.items():
             earlier = known.outcomes.get(one)
@@ -223,6 +223,18 @@ class StoredName:
 
 def _key(owner: Owner) -> tuple[str, ...]:
     return owner[:5]
+
+
+def _with_holds(owners: list[Owner], outcomes: Mapping[Declared, Outcome]) -> list[Owner]:
+    """Replace the entries from which `coord doctor` learns of these declarations' holds."""
+    holds = {
+        hold_of(one.kind.word, one.scope, one.function, one.queue, str(outcome)): outcome
+        for one, outcome in outcomes.items()
+    }
+    current = [one for one, outcome in holds.items() if isinstance(outcome, HeldBackError)]
+    own = {one._replace(name="") for one in holds}
+    kept = [one for one in owners if one._replace(name="") not in own or one in current]
+    return [*kept, *(one for one in current if one not in kept)]
 
 
 def _former_queues(decision: Decision) -> set[str]:

@@ -198,22 +198,28 @@ class Decision:
                 f" for too long to be a move, so it does not take over {data}."
                 f" {_choice(one, former)}"
             )
-        if await self.cluster.has_workers(former):
+        if await self.cluster.has_workers(former) and not await self._is_draining(one, former):
             self.overlaps.add(overlap)
             raise HeldBackError(
                 f"{_held(one)} until the workers of {former.function!r} in queue {former.queue!r}"
-                f" have stopped, and then takes over {data}. A new worker that has that queue in"
-                f" --queues counts too. {_choice(one, former)}",
+                f" have stopped, and then takes over {data}. {_choice(one, former)}",
                 is_temporary=True,
             )
         if one.kind.is_ordered and (task_id := await self.cluster.unfinished_task(former)):
             raise HeldBackError(
                 f"{_held(one)}: its tasks could overtake {task_id}, which is unfinished in queue"
-                f" {former.queue!r}. Run a worker for that queue until such tasks have finished and"
-                f" then stop it, or cancel them. To take over {data} regardless, pass"
+                f" {former.queue!r}. Add that queue to --queues until such tasks have finished,"
+                f" or cancel them. To take over {data} regardless, pass"
                 f" {one.kind.option}={former.name!r}",
                 is_temporary=True,
             )
+
+    async def _is_draining(self, one: Declared, former: Owner) -> bool:
+        """Return whether the former queue only has workers that finish its tasks, as with
+        `--queues NEW,OLD`."""
+        if former.queue in self.program.queues:
+            return False  # there, only old code declares the function
+        return await self.cluster.all_workers_serve(former.queue, one.queue)
 
     async def _check_no_orphan(self, one: Declared) -> None:
         """A declaration without data may be the new name of one that has disappeared."""

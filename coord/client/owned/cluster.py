@@ -71,6 +71,15 @@ class Cluster:
         types = await self.types(owner.queue)
         return types is None or any(one.workers for one in types if one.name == owner.function)
 
+    async def all_workers_serve(self, former: str, queue: str) -> bool:
+        """Return whether every worker of the queue `former` also serves `queue`."""
+        try:
+            workers = [one for one in await self._client.workers.list() if former in one.queues]
+        except CoordError as error:
+            _raise_unless_unknowable(error)
+            return False
+        return bool(workers) and all(queue in one.queues for one in workers)
+
     async def unfinished_task(self, owner: Owner) -> str:
         """Return the ID of an unfinished task of an owner's function, or ""."""
         try:

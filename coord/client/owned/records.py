@@ -12,6 +12,7 @@ from coord.client import Client, CoordError, NotFoundError, OffsetError, Permiss
 
 TOPIC: Final = "coord/owners"
 OLD_CLUSTER: Final = ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
+HOLD: Final = "hold"
 _MAX_OWNERS: Final = 2_000
 
 
@@ -38,6 +39,11 @@ def overlap_of(owner: Owner, function: str, queue: str) -> Owner:
     """Return the entry which says that a function in another queue is a second deployment of an
     owner, and not its successor."""
     return Owner("overlap", owner.queue, owner.function, function, queue)
+
+
+def hold_of(kind: str, scope: str, function: str, queue: str, reason: str) -> Owner:
+    """Return the entry which says why a declaration is held back. The reason is its `name`."""
+    return Owner(HOLD, f"{kind}:{scope}", reason, function, queue)
 
 
 class Record(NamedTuple):

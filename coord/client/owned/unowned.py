@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from coord.client import Client
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS, Kind
-from coord.client.owned.records import Owner, Record, read_record
+from coord.client.owned.records import HOLD, Owner, Record, read_record
 from coord.client.tasks.task_types import CONFLICT_REMEDY, conflict_warning
 
 _LEVEL: Final = 8  # of topics and schedules
@@ -32,12 +32,16 @@ def unowned_text(kind: Kind, owner: Owner) -> Unowned:
 
 
 async def unowned_data(client: Client) -> list[Unowned]:
-    """Return the data of a namespace whose owner has disappeared, and the task types that seem to
-    have several owners. Raises CoordError."""
+    """Return the data of a namespace whose owner has disappeared, the declarations that are held
+    back, and the task types that seem to have several owners. Raises CoordError."""
     if (await client.cluster.level()).level < _LEVEL:
         return []
     record = await read_record(client) or Record()
     cluster, found = Cluster(client, record.owners), []
+    for hold in record.owners:
+        if hold.kind == HOLD and await cluster.has_workers(hold):
+            message, _, advice = hold.name.partition(". ")
+            found.append(Unowned(message, f"{advice}."))
     for kind in KINDS:
         latest = {one[1:3]: one for one in record.owners if one.kind == kind.word}
         async for suggested in kind.find(client, "", {one.name for one in latest.values()}):

@@ -43,11 +43,12 @@ class Feature:
     def build(self, function="bill", queue="shop", module="app", body="", **options):
         """Return an agent as another process would have it."""
         agent = Agent(queue=queue, version=options.pop("version", ""))
+        sibling = options.pop("sibling", f"{module}_ping")
         source = textwrap.dedent(self.source).replace("NAME", function).replace("BODY", body)
         scope = {"agent": agent, "ledger": self.ledger, "options": options, "__name__": module}
         scope |= {"chat_task": chat_task, "webhook_app": webhook_app, "SECRET": SECRET}
         exec(compile(source, f"{module}.py", "exec"), scope)
-        exec(f"@agent.task()\nasync def {module}_ping() -> None: ...", scope)
+        exec(f"@agent.task()\nasync def {sibling}() -> None: ...", scope)
         owners._in_process.discard(agent.registry._owners)
         agent.task_under_test, agent.app = scope[function], scope.get("app")
         return agent
@@ -229,7 +230,8 @@ async def test_a_second_deployment_takes_nothing_while_the_first_restarts(cluste
     await production.deploy()
     assert (staging.ledger, len(production.ledger) > 1) == ([], True)
     assert "for too long to be a move" in logged()
-    assert await unowned_data(cluster.client) == []
+    (found,) = await unowned_data(cluster.client)
+    assert "too long to be a move" in found.message
     await production.workers.stop()
     await staging.deploy(queue="staging", **{staging.option: staging.stored})  # it was a move
     assert staging.ledger
@@ -458,3 +460,31 @@ async def test_a_worker_that_cannot_write_the_record_still_runs(cluster, monkeyp
     await app.deploy("charge", aliases=["bill"])
     app.check()
     assert "could not record" in logged()
+
+
+async def test_a_worker_for_both_queues_does_not_hold_itself_back(app):
+    await app.workers.stop()
+    app.agent = app.build(queue="billing")
+    app.cluster.work(app.agent, queues=["billing", "shop"])
+    await app.cluster.advance(1)
+    await app.use()
+    app.check()
+
+
+async def test_two_services_may_share_a_queue_and_the_name_of_their_module(app):
+    other = app.build("notify", body="print()", sibling="mail")
+    report = await checked(app.client, other)
+    assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
+
+
+async def test_doctor_shows_a_hold_while_its_workers_run(app):
+    async def holds():
+        return [one for one in await unowned_data(app.client) if "is held back" in one.message]
+
+    moved = await app.start(app.build(queue="billing"))
+    (found,) = await holds()
+    assert f"pass {app.option}={app.stored!r}" in found.advice
+    await moved.stop()
+    assert await holds() == []
+    await app.deploy(queue="billing")
+    assert await holds() == []

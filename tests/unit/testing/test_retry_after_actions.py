@@ -143,7 +143,8 @@ async def test_a_refund_outside_an_except_block_counts_too(cluster, reaction):
         await run.result(timeout_ms=days(1))
     down.clear()
     if reaction != "next item":
-        return await check_stays_dead(cluster, run)
+        await check_stays_dead(cluster, run)
+        return
     await cluster.client.tasks.retry(run.task_id)
     await cluster.advance(60)
     assert sorted(ledger) == ["bill other", "bill ship", "next", "other", "ship"]
