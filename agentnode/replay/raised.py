@@ -10,8 +10,7 @@ from typing import NamedTuple
 from agentnode.errors import ReplayError
 from agentnode.replay import failures
 from agentnode.replay.branches import Branches, Origin
-from agentnode.replay.calls import Call
-from agentnode.replay.changes.facts import CHILD
+from agentnode.replay.calls import CHILD, Call
 from agentnode.replay.failed_children import child_in
 from agentnode.replay.history import History
 from agentnode.replay.slots import Slot
