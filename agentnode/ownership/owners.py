@@ -16,11 +16,12 @@ from agentnode.ownership.rules import Decision, Outcome, Program
 from coord.client import Client
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS
-from coord.client.owned.records import TOPIC, Owner, Record, read_record, write_record
+from coord.client.owned.records import TOPIC, Owner, Record, hold_of, read_record, write_record
 from coord.client.owned.unowned import Unowned, unowned_text
 from coord.common import clock
 
 _RECHECK_S: Final = 2.0
+_MAX_MOVE_S: Final = 30 * 60.0  # how long the workers of both queues may run side by side
 _PARTIAL: Final = {one.word for one in KINDS if one.is_partial}
 
 _in_process: WeakSet[Owners] = WeakSet()
@@ -39,10 +40,12 @@ class Task(Protocol):
 
 
 class Preview(NamedTuple):
-    """What a deploy would do: the declarations that it holds back, and the data that it leaves."""
+    """What a deploy would do: the declarations that it holds back, the data that it leaves, and
+    the queues that its declarations have moved from."""
 
     held: list[HeldBackError]
     left: list[Unowned]
+    former_queues: set[str]
 
 
 @dataclass
@@ -50,6 +53,13 @@ class _Known:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     outcomes: dict[Declared, Outcome] = field(default_factory=dict)
     recheck_s: float = 0.0
+    overlaps_since_s: dict[Owner, float] = field(default_factory=dict)
+
+    def lasting(self, overlaps: Iterable[Owner]) -> list[Owner]:
+        """Note the current overlaps, and return those that have lasted too long for a move."""
+        now_s, earlier = clock.now_s(), self.overlaps_since_s
+        self.overlaps_since_s = since = {one: earlier.get(one, now_s) for one in overlaps}
+        return sorted(one for one in since if now_s - since[one] >= _MAX_MOVE_S)
 
 
 class Owners:
@@ -88,10 +98,15 @@ class Owners:
         return outcome
 
     async def claim(self, client: Client) -> None:
-        """Decide and record the names, as a starting worker does. Raises CoordError."""
+        """Decide and record the names, as a starting worker does. During a move, wait and look
+        again, because a chat would only do so for its next message. Raises CoordError."""
         known = self._known.setdefault(client, _Known())
         async with known.lock:
             if not known.outcomes:
+                await self._update(client, known, None, is_preview=False)
+        while known.overlaps_since_s:
+            await asyncio.sleep(_MAX_MOVE_S + _RECHECK_S)
+            async with known.lock:
                 await self._update(client, known, None, is_preview=False)
 
     async def preview(self, client: Client) -> Preview:
@@ -105,7 +120,7 @@ class Owners:
                 kind = next(one for one in KINDS if one.word == owner.kind)
                 if owner.name in (await decision.cluster.stored(kind, owner.scope, ()) or ()):
                     left.append(unowned_text(kind, owner))
-        return Preview(held, left)
+        return Preview(held, left, _former_queues(decision))
 
     async def _update(
         self, client: Client, known: _Known, asked: Declared | None, *, is_preview: bool
@@ -115,7 +130,10 @@ class Owners:
             program = self._program(asked)
             decision = Decision(program, Cluster(client, record.owners if record else ()))
             outcomes = await decision.make()
-            if is_preview or record is None or await self._record(client, record, decision):
+            if is_preview or record is None:
+                break
+            owners = [*self._entries(record.owners, decision), *known.lasting(decision.overlaps)]
+            if await self._record(client, record, _with_holds(owners, outcomes)):
                 break
         for one, outcome in outcomes.items():
             earlier = known.outcomes.get(one)
@@ -125,9 +143,8 @@ class Owners:
                     _log(one, outcome)
         known.recheck_s = clock.now_s() + _RECHECK_S
 
-    async def _record(self, client: Client, record: Record, decision: Decision) -> bool:
+    async def _record(self, client: Client, record: Record, owners: list[Owner]) -> bool:
         """Return False if another process has changed the record."""
-        owners = self._entries(record.owners, decision)
         try:
             if owners != list(record.owners):
                 await write_record(client, Record(owners, record.offset))
@@ -206,6 +223,29 @@ class StoredName:
 
 def _key(owner: Owner) -> tuple[str, ...]:
     return owner[:5]
+
+
+def _with_holds(owners: list[Owner], outcomes: Mapping[Declared, Outcome]) -> list[Owner]:
+    """Replace the entries from which `coord doctor` learns of these declarations' holds."""
+    holds = {
+        hold_of(one.kind.word, one.scope, one.function, one.queue, str(outcome)): outcome
+        for one, outcome in outcomes.items()
+    }
+    current = [one for one, outcome in holds.items() if isinstance(outcome, HeldBackError)]
+    own = {one._replace(name="") for one in holds}
+    kept = [one for one in owners if one._replace(name="") not in own or one in current]
+    return [*kept, *(one for one in current if one not in kept)]
+
+
+def _former_queues(decision: Decision) -> set[str]:
+    queues = {
+        former.queue
+        for one, outcome in decision.outcomes.items()
+        for former in decision.cluster.recorded(one.kind, one.scope)
+        if former.function in one.names
+        if (former.name == outcome if isinstance(outcome, str) else outcome.is_temporary)
+    }
+    return queues.difference(decision.program.queues)
 
 
 def _held_functions(outcomes: Mapping[Declared, Outcome]) -> set[tuple[str, ...]]:

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import NamedTuple
 
 from agentnode.errors import ReplayError
 from agentnode.replay import failures
+from agentnode.replay.branches import Branches, Origin
+from agentnode.replay.calls import CHILD, Call
 from agentnode.replay.failed_children import child_in
 from agentnode.replay.history import History
 from agentnode.replay.slots import Slot
+from coord.client.journal_types import CHILD_FOLLOW_UP
 
 
 class _Raised(NamedTuple):
@@ -20,12 +24,17 @@ class _Raised(NamedTuple):
 
 class Raised:
     """Maps exceptions to the journal entries that they stand for. `child_retries` has a function
-    for each failed child, by its ID, which returns whether that child runs again after all."""
+    for each failed child, by its ID, which returns whether that child runs again after all.
 
-    __slots__ = ("_by_id", "child_retries")
+    `acted_on` has the children whose failures the handler has answered with an action or decision,
+    such as a refund. That stays true, so a retry of the task must not run them again."""
+
+    __slots__ = ("_by_id", "_failed_kinds", "acted_on", "child_retries")
 
     def __init__(self) -> None:
         self._by_id: dict[int, _Raised] = {}
+        self._failed_kinds = set[str]()
+        self.acted_on: set[str] = set()
         self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}
 
     def __contains__(self, error: BaseException) -> bool:
@@ -46,6 +55,30 @@ class Raised:
         raised = (self._by_id.get(id(one)) for one in failures.chain_of(error))
         return [one.key for one in raised if one is not None]
 
+    def add_child(self, child: str, name: str, retry: Callable[[], Awaitable[bool]]) -> None:
+        """Note that the handler has seen a child fail. `name` is that of its task or workflow."""
+        self.child_retries[child] = retry
+        self._failed_kinds.add(CHILD + name)
+
+    def with_children(self, origin: Origin, branches: Branches) -> Origin:
+        """Add the failed children that a call may react to. An `except` or `finally` block has a
+        current exception. Other code may know any failure, as from `return_exceptions=True`, unless
+        its branch is older than all of them."""
+        if not self.child_retries or not (origin.cleanup or branches.running().knows_failures):
+            return origin
+        error, children = sys.exception(), tuple(self.child_retries)
+        if error is not None:
+            children = tuple(filter(None, map(child_in, self.keys_in(error))))
+        return origin._replace(failed_children=children)
+
+    def note_commitment(self, call: Call, origin: Origin) -> None:
+        """Note a commitment of such a call. A wait for a child or a board write undoes nothing, and
+        neither does a further child of a fan-out."""
+        if CHILD_FOLLOW_UP.match(call.identity) or call.identity.startswith("board."):
+            return
+        if origin.cleanup or call.identity.partition(":")[0] not in self._failed_kinds:
+            self.acted_on.update(origin.failed_children)
+
     def lost_type(self, escaped: BaseException | None, history: History) -> ReplayError | None:
         """Return an error if a failure that the handler once caught has escaped for lack of its
         class. Dropping it would make the step run again, with another outcome."""
@@ -59,7 +92,7 @@ class Raised:
         """Return whether the handler has failed because of a child that runs again after all."""
         retried = False
         for child in [child_in(one.key) for one in self._causes(escaped)]:
-            if retry := self.child_retries.pop(child, None):
+            if child not in self.acted_on and (retry := self.child_retries.pop(child, None)):
                 with contextlib.suppress(Exception):  # the attempt then fails as usual
                     retried |= await retry()
         return retried

@@ -36,6 +36,10 @@ class Cluster:
         """Return the recorded owners, oldest first."""
         return self._recorded.get((kind.word, scope), ())
 
+    def has_recorded(self, entry: Owner) -> bool:
+        """Return whether the record has this entry."""
+        return entry in self._recorded.get((entry.kind, entry.scope), ())
+
     async def stored(
         self, kind: Kind, scope: str, names: Collection[str]
     ) -> dict[str, Owner] | None:
@@ -66,6 +70,15 @@ class Cluster:
         """Return whether workers may be running an owner's function."""
         types = await self.types(owner.queue)
         return types is None or any(one.workers for one in types if one.name == owner.function)
+
+    async def all_workers_serve(self, former: str, queue: str) -> bool:
+        """Return whether every worker of the queue `former` also serves `queue`."""
+        try:
+            workers = [one for one in await self._client.workers.list() if former in one.queues]
+        except CoordError as error:
+            _raise_unless_unknowable(error)
+            return False
+        return bool(workers) and all(queue in one.queues for one in workers)
 
     async def unfinished_task(self, owner: Owner) -> str:
         """Return the ID of an unfinished task of an owner's function, or ""."""

@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 from coord.client import Client
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS, Kind
-from coord.client.owned.records import Owner, Record, read_record
+from coord.client.owned.records import HOLD, Owner, Record, read_record
+from coord.client.tasks.task_types import CONFLICT_REMEDY, conflict_warning
 
 _LEVEL: Final = 8  # of topics and schedules
 
@@ -24,23 +25,33 @@ def unowned_text(kind: Kind, owner: Owner) -> Unowned:
     return Unowned(
         f"{kind.describe(owner.scope, owner.name)} belongs to {owner.function!r} in queue"
         f" {owner.queue!r}, which is no longer declared",
-        f"If the function was renamed, pass {kind.option}={owner.name!r} to its new declaration."
-        f" Otherwise delete the data with {kind.deletion(owner.scope, owner.name)}.",
+        f"If the function was renamed, pass {kind.option}={owner.name!r} to its new declaration,"
+        f" and aliases={[owner.function]!r} if it is a task. Otherwise delete the data with"
+        f" {kind.deletion(owner.scope, owner.name)}.",
     )
 
 
 async def unowned_data(client: Client) -> list[Unowned]:
-    """Return the data of a namespace whose owner has disappeared. Raises CoordError."""
+    """Return the data of a namespace whose owner has disappeared, the declarations that are held
+    back, and the task types that seem to have several owners. Raises CoordError."""
     if (await client.cluster.level()).level < _LEVEL:
         return []
     record = await read_record(client) or Record()
     cluster, found = Cluster(client, record.owners), []
+    for hold in record.owners:
+        if hold.kind == HOLD and await cluster.has_workers(hold):
+            message, _, advice = hold.name.partition(". ")
+            found.append(Unowned(message, f"{advice}."))
     for kind in KINDS:
         latest = {one[1:3]: one for one in record.owners if one.kind == kind.word}
         async for suggested in kind.find(client, "", {one.name for one in latest.values()}):
             owner = latest.get(suggested[1:3], suggested)
             if owner.is_dropped or (suggested.function and await _is_gone(cluster, owner)):
                 found.append(unowned_text(kind, owner))
+    shared = {(one.queue, one.name): one for one in await cluster.types("") or () if one.conflicts}
+    for one in shared.values():
+        message = conflict_warning(one).removesuffix(f". {CONFLICT_REMEDY}")
+        found.append(Unowned(message, f"{CONFLICT_REMEDY}."))
     return found
 
 

@@ -43,11 +43,12 @@ class Feature:
     def build(self, function="bill", queue="shop", module="app", body="", **options):
         """Return an agent as another process would have it."""
         agent = Agent(queue=queue, version=options.pop("version", ""))
+        sibling = options.pop("sibling", f"{module}_ping")
         source = textwrap.dedent(self.source).replace("NAME", function).replace("BODY", body)
         scope = {"agent": agent, "ledger": self.ledger, "options": options, "__name__": module}
         scope |= {"chat_task": chat_task, "webhook_app": webhook_app, "SECRET": SECRET}
         exec(compile(source, f"{module}.py", "exec"), scope)
-        exec(f"@agent.task()\nasync def {module}_ping() -> None: ...", scope)
+        exec(f"@agent.task()\nasync def {sibling}() -> None: ...", scope)
         owners._in_process.discard(agent.registry._owners)
         agent.task_under_test, agent.app = scope[function], scope.get("app")
         return agent
@@ -184,6 +185,29 @@ async def test_a_move_takes_the_data_along(app, rename):
     app.check()
 
 
+@pytest.mark.parametrize("has_names", [False, True])
+async def test_check_warns_of_the_runs_that_a_move_leaves_behind(app, has_names):
+    new = app.build(queue="billing", **{app.option: app.stored} if has_names else {})
+    await app.client.tasks.submit("shop", type="of_another_application")
+    left = await app.client.tasks.submit("shop", type="app_ping", delay_ms=60_000)
+    advice = f"such as {left.task_id}, which do not move. Check them with `--queues shop`"
+    assert advice in "".join((await checked(app.client, new)).warnings)
+    await app.client.tasks.cancel(left.task_id)
+    assert "do not move" not in "".join((await checked(app.client, new)).warnings)
+
+
+async def test_a_move_with_the_old_names_serves_both_queues(app):
+    """This is the procedure of the guide to deploys."""
+    new = app.build(queue="billing", **{app.option: app.stored})
+    app.agent, workers = new, app.cluster.work(new, queues=["billing", "shop"])
+    await app.cluster.advance(1)
+    await app.use()
+    await app.workers.stop()
+    await app.use()
+    app.check()
+    await workers.stop()
+
+
 async def test_a_rolling_move_waits_for_the_old_workers(app, logged):
     await app.start(app.build(queue="billing"))
     assert "until the workers of 'bill' in queue 'shop' have stopped" in logged()
@@ -191,6 +215,26 @@ async def test_a_rolling_move_waits_for_the_old_workers(app, logged):
     await app.cluster.advance(30)
     await app.use()
     app.check()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [Subscriber, Schedule, Chat])
+async def test_a_second_deployment_takes_nothing_while_the_first_restarts(cluster, kind, logged):
+    production, staging = kind(cluster), kind(cluster)
+    await production.deploy()
+    waiting = await staging.start(staging.build(queue="staging"))
+    await cluster.advance(31 * 60)
+    await asyncio.gather(production.workers.stop(), waiting.stop())
+    await staging.start(staging.build(queue="staging"))
+    await staging.use()
+    await production.deploy()
+    assert (staging.ledger, len(production.ledger) > 1) == ([], True)
+    assert "for too long to be a move" in logged()
+    (found,) = await unowned_data(cluster.client)
+    assert "too long to be a move" in found.message
+    await production.workers.stop()
+    await staging.deploy(queue="staging", **{staging.option: staging.stored})  # it was a move
+    assert staging.ledger
 
 
 @pytest.mark.parametrize("kind", [Subscriber, Chat])
@@ -323,6 +367,7 @@ async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
     for _ in "recorded", "inferred":
         (found,) = await unowned_data(app.client)
         assert repr(app.stored) in found.message
+        assert "aliases=['bill']" in found.advice
         await app.client.topics.delete(records.TOPIC)
     await app.delete()
     assert await unowned_data(app.client) == []
@@ -415,3 +460,31 @@ async def test_a_worker_that_cannot_write_the_record_still_runs(cluster, monkeyp
     await app.deploy("charge", aliases=["bill"])
     app.check()
     assert "could not record" in logged()
+
+
+async def test_a_worker_for_both_queues_does_not_hold_itself_back(app):
+    await app.workers.stop()
+    app.agent = app.build(queue="billing")
+    app.cluster.work(app.agent, queues=["billing", "shop"])
+    await app.cluster.advance(1)
+    await app.use()
+    app.check()
+
+
+async def test_two_services_may_share_a_queue_and_the_name_of_their_module(app):
+    other = app.build("notify", body="print()", sibling="mail")
+    report = await checked(app.client, other)
+    assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
+
+
+async def test_doctor_shows_a_hold_while_its_workers_run(app):
+    async def holds():
+        return [one for one in await unowned_data(app.client) if "is held back" in one.message]
+
+    moved = await app.start(app.build(queue="billing"))
+    (found,) = await holds()
+    assert f"pass {app.option}={app.stored!r}" in found.advice
+    await moved.stop()
+    assert await holds() == []
+    await app.deploy(queue="billing")
+    assert await holds() == []
