@@ -10,6 +10,11 @@ async def the_sum_of_charges_is_the_amount_spent(trial):
             tasks = sum(len(run.tasks) for run in trial.runs if tenant in ("", run.order.tenant))
             if not 0 <= spent - budget.charged[tenant] <= 2 * tasks:  # the estimates
                 yield f"{tenant!r} was charged {budget.charged[tenant]}, but spent {spent}"
+            if tenant and hasattr(trial.client.history, "set_cost_label"):
+                report = await trial.client.history.cost(labels={"tenant": tenant})
+                rows = [one for one in report.charges if one.budget == "budget"]
+                if sum(one.amount for one in rows) != spent:
+                    yield f"{tenant!r} spent {spent}, but its costs show {rows}"
 
 
 async def each_model_call_is_recorded_once(trial):
