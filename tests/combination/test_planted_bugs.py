@@ -57,6 +57,11 @@ BUGS = {
         "coord.core.tasks.attempts.spending.Spending.count_calls",
         lambda original, *args: 2 * original(*args),
     ),
+    "a_budget_has_spent_its_billed_and_unknown_requests": (
+        "submit+requests+crash",
+        "coord.core.tasks.attempts.requests._presume_unknown",
+        returns(None),
+    ),
     "every_order_is_answered": (
         "child+crash",
         f"{FAMILY}.child_ended",
