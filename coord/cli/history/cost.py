@@ -133,6 +133,8 @@ async def cost(
             note_gaps([gap], "calls")
     for text in caveats(report):
         note(text)
+    if rejected := report.total.rejected_calls:
+        note(f"rejected requests, which cost nothing and do not count as calls: {rejected:,}")
     show_age(allowed)
 
 

@@ -218,8 +218,9 @@ def caveats(report: CostReport) -> list[str]:
     calls, texts = f"{report.total.calls:,} calls", []
     if unknown := report.total.unknown_calls:
         texts.append(
-            f"the total leaves out {unknown:,} of {calls}, which ended without a response; the"
-            f" provider may bill them, at an estimated {report.total.estimated_tokens:,} tokens"
+            f"the price and token counts leave out {unknown:,} of {calls}, whose usage is unknown"
+            " (stopped, timed out or worker lost); the provider may bill them, at an estimated"
+            f" {report.total.estimated_tokens:,} tokens"
         )
     if unpriced := report.total.unpriced_calls - unknown:
         texts.append(

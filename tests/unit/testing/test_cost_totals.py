@@ -116,7 +116,9 @@ async def test_a_budget_is_the_sum_of_its_rows(cluster) -> None:
 
 
 @pytest.mark.parametrize("tracks_more", [False, True])
-async def test_a_late_report_replaces_an_unknown_call_in_its_hour(cluster, tracks_more) -> None:
+async def test_a_late_report_replaces_an_unknown_call_in_its_hour(
+    cluster, tracks_more, capsys
+) -> None:
     client = cluster.client
     await client.tasks.submit("q", b"", labels={"tenant": "acme"})
     (task,) = await client.tasks.claim(["q"], lease_ttl_ms=5_000)
@@ -135,6 +137,7 @@ async def test_a_late_report_replaces_an_unknown_call_in_its_hour(cluster, track
 
     await check(2, 0, unknown=180)
     assert "2 (~180 tokens)" in await Shell(client.endpoints).run("coord cost")
+    assert "leave out 2 of 2 calls, whose usage is unknown" in capsys.readouterr().err
     assert [one.unknown for one in await client.history.model_calls(task.task_id)] == [True] * 2
     if tracks_more:
         await client.history.set_cost_label("team")
@@ -142,6 +145,8 @@ async def test_a_late_report_replaces_an_unknown_call_in_its_hour(cluster, track
     rejected = {"number": 4, "request": 2, "model": "m", "kind": "KIND_REJECTED"}
     await client.limits.charge(task, Charges({"tokens": 70}, {}, [billed, rejected]))
     await check(0, 1, billed=70)
+    await Shell(client.endpoints).run("coord cost")
+    assert "do not count as calls: 1" in capsys.readouterr().err
     assert len((await client.history.cost(interval_ms=hours(1))).intervals) == 1
 
 
