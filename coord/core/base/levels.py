@@ -89,7 +89,10 @@ new level. The level never goes down.
               tasks that precede the declaration of their type get its options; declared types name
               their handlers; an empty key-value store is at revision 1;
               the retry of a parent reaches its failed children, which bulk retries leave to it;
-              a failed task can be retried from a step
+              a failed task can be retried from a step;
+              model requests are billed, rejected or unknown, and every charge is booked;
+              hourly totals of costs, with their labels and their erasure;
+              the run history stores repeated text as chunks, and evicts by consumer
 
 Levels up to 9 are released, so their rules must not change.
 
