@@ -57,7 +57,8 @@ def test_a_malformed_body_is_passed_on(data: bytes, is_stream: bool) -> None:
 
 @pytest.mark.parametrize("is_stream", [False, True])
 def test_a_huge_response_is_billed_in_bounded_memory(is_stream: bool) -> None:
-    body = {"model": "gpt-4.1", "image": "HERE", "usage": {"input_tokens": 9, "output_tokens": 1}}
+    body = {"model": "gpt-4.1", "image": "HERE", "tools": [{"model": "gpt-image-1"}]}
+    body["usage"] = {"input_tokens": 9, "output_tokens": 1}
     data = event({"type": "response.completed", "response": body})
     head, tail = (data if is_stream else json.dumps(body).encode()).split(b"HERE")
     reply = Reply(is_stream=is_stream)
@@ -71,6 +72,11 @@ def test_a_huge_response_is_billed_in_bounded_memory(is_stream: bool) -> None:
         tracemalloc.stop()
     assert reply.has_final_usage
     assert (reply.summary["model"], tokens_in(reply.summary)) == ("gpt-4.1", (9, 1))
+
+
+def test_a_prompt_that_gemini_blocks_is_billed() -> None:
+    body = {"promptFeedback": {"blockReason": "SAFETY"}, "usageMetadata": {"promptTokenCount": 9}}
+    assert read(event(body), 99, is_stream=True)[0].has_final_usage
 
 
 def test_geminis_searches_are_priced() -> None:

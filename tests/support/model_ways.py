@@ -38,6 +38,8 @@ ADAPTERS = (
     "langgraph_anthropic",
 )
 WAYS = (*ASYNC, *STREAMED, *BLOCKING, *ADAPTERS)
+# That timeout can swallow a cancellation on Python 3.11.
+_LANGCHAIN = {"stream_chunk_timeout": None}
 
 
 def _chat(prompt: str) -> list[Any]:
@@ -54,7 +56,7 @@ class Ways:
     ) -> None:
         self._url, self._http, self._blocking_http, self._twice = url, http, blocking_http, twice
         self._options = {"base_url": url, "api_key": "dummy", "max_retries": retries}
-        self._options["timeout"] = http.timeout.read
+        self._options["timeout"] = 300  # or Anthropic's client replaces that of a stream
         self._openai = openai.AsyncOpenAI(http_client=http, **self._options)
         self._anthropic = anthropic.AsyncAnthropic(http_client=http, **self._options)
         self.gpt, self.claude = metered(self._openai, "tokens"), metered(self._anthropic, "tokens")
@@ -73,12 +75,10 @@ class Ways:
 
     @cached_property
     def google(self) -> genai.Client:
-        seconds = self._http.timeout.read
         options = genai.types.HttpOptions(
             base_url=self._url,
             httpx_client=self._blocking_http,
             httpx_async_client=self._http,
-            timeout=seconds and round(seconds * 1000),
         )
         return metered(genai.Client(api_key="dummy", http_options=options), "tokens")
 
@@ -149,6 +149,7 @@ class Ways:
             model=GPT,
             api_key="dummy",
             stream_usage=True,
+            **_LANGCHAIN,
             http_client=self._blocking_http,
             root_async_client=self._openai,
             async_client=self._openai.chat.completions,
@@ -156,7 +157,9 @@ class Ways:
         return await self._graph(ctx, model, prompt)
 
     async def langgraph_anthropic(self, ctx: Context, prompt: str) -> str:
-        model = ChatAnthropic(model=CLAUDE, api_key="dummy", base_url=self._url, max_tokens=99)
+        model = ChatAnthropic(
+            model=CLAUDE, api_key="dummy", base_url=self._url, max_tokens=99, **_LANGCHAIN
+        )
         vars(model)["_async_client"] = self._anthropic  # it has no argument for a client
         return await self._graph(ctx, model, prompt)
 

@@ -76,7 +76,7 @@ class Exchange:
             self.bill({"service_tier": self._requested_tier(reply), **reply.summary})
         elif reply is not None and reply.error is not None and not (reply.events or seen.total):
             self.reject()  # the error took the place of the answer
-        elif is_answered and not self.bills:
+        elif not self.bills and (is_answered or (reply is not None and reply.has_finish_reason)):
             self.withdraw()
         elif (
             is_last_chance or not (is_answered and self._waits and self.is_waiting)

@@ -43,8 +43,10 @@ class Reply:
         self.has_final_usage = False  # as opposed to none, or a running total
         self.has_ended = False  # nothing that follows can change the price
         self._hides_usage = hides_usage and is_stream
-        self._has_finish_reason = False
+        self.has_finish_reason = False
         self._buffer = bytearray()
+        self._is_at_finish = False  # the latest event has a finish reason
+        self._held = b""
         self._is_cut = False
 
     def feed(self, data: bytes) -> bytes:
@@ -73,10 +75,10 @@ class Reply:
         """Note that the whole body has arrived, and return the bytes that were held back."""
         rest, self._buffer = bytes(self._buffer), bytearray()
         if self.is_stream:
-            rest = self._read_events(rest)
+            rest = self._read_events(rest) + self._held
         else:
             self._read(rest)
-        self._end(is_whole=self.error is None and (self._has_finish_reason or not self.is_stream))
+        self._end(is_whole=self.error is None and (self.has_finish_reason or not self.is_stream))
         return rest if self._hides_usage else b""
 
     def _end(self, *, is_whole: bool) -> None:
@@ -88,12 +90,19 @@ class Reply:
         return max((at + length for at, length in ends if at >= 0), default=0)
 
     def _read_events(self, events: bytes) -> bytes:
+        held, self._held, self._is_at_finish = self._held, b"", False
         if _NOTABLE.search(events) is None and b"[DONE]" not in events:
             self.events += events.count(b"data:")
             self._is_cut = False
-            return events
+            return held + events
         kept = b"".join(one for one in _EVENT.findall(events) if self._read_event(one))
-        return kept if self._hides_usage else events
+        if not self._hides_usage:
+            return held + events
+        if self._is_at_finish and not self.has_ended:
+            # An application may stop reading at the finish reason, and the usage comes next.
+            self._held = kept
+            return held
+        return held + kept
 
     def _read_event(self, event: bytes) -> bool:
         """Return False for an event that has only the usage."""
@@ -111,9 +120,7 @@ class Reply:
         """Read a response or an event, and return whether it has only the usage."""
         try:
             value = _fields_at_edges(data) if self._is_cut else json.loads(data)
-            self._has_finish_reason |= (
-                self._is_cut
-            )  # only a stream's last event is large with usage
+            self.has_finish_reason |= self._is_cut  # only a stream's last event is large with usage
             return self._note(value)
         except (ValueError, TypeError, AttributeError, RecursionError):
             return False  # the client reports a malformed body
@@ -128,19 +135,24 @@ class Reply:
         elif body.get("output"):
             self._note_searches(body["output"])
         choices = body.get("choices") or body.get("candidates") or ()
-        self._has_finish_reason |= bool(field(event.get("delta"), "stop_reason")) or any(
-            one.get("finish_reason") or one.get("finishReason") for one in choices
+        self._is_at_finish = any(
+            (
+                field(event.get("delta"), "stop_reason"),
+                field(body.get("promptFeedback"), "blockReason"),
+                *(one.get("finish_reason") or one.get("finishReason") for one in choices),
+            )
         )
+        self.has_finish_reason |= self._is_at_finish
         for one in choices:
             if queries := field(one.get("groundingMetadata"), "webSearchQueries"):
                 self.summary["candidates"] = [
                     {"grounding_metadata": {"web_search_queries": queries}}
                 ]
         has_usage = bool(body.get("usage") or body.get("usageMetadata"))
-        self.has_final_usage |= has_usage and self._has_finish_reason
+        self.has_final_usage |= has_usage and self.has_finish_reason
         is_only_usage = has_usage and body.get("choices") == []
         self.error = self.error or body.get("error") or (event if kind == "error" else None)
-        if kind in _LAST_EVENTS or (is_only_usage and self._has_finish_reason):
+        if kind in _LAST_EVENTS or (is_only_usage and self.has_finish_reason):
             self._end(is_whole=True)
         elif self.error is not None:
             self._end(is_whole=has_usage)
@@ -173,8 +185,10 @@ class Reply:
 def _fields_at_edges(data: bytes) -> dict[str, Any]:
     """Return the fields that decide the price, from JSON whose middle is missing."""
     text, decoder = data.decode(errors="replace"), json.JSONDecoder()
-    fields = {}
+    fields: dict[str, Any] = {}
     for found in _KEPT_FIELD.finditer(text):
+        if found[1] == "model" and "model" in fields:
+            continue  # a later one belongs to a tool
         with suppress(ValueError):
             fields[found[1]] = decoder.raw_decode(text, found.end())[0]
     return fields

@@ -105,7 +105,7 @@ class Watch:
         self._is_open = False
         for one in tuple(self._exchanges):
             # The application may continue to read a stream after its own block.
-            is_read = one.reply is not None and (error is not None or one.reply.has_final_usage)
+            is_read = one.reply is not None and (error is not None or one.reply.has_finish_reason)
             if self._role is Role.ADAPTER or is_read:
                 one.settle(is_last_chance=True)
         if self._role is Role.CLIENT and isinstance(error, Exception) and not self._in_adapter():
@@ -134,6 +134,8 @@ class Watch:
         assert self._ctx is not None
         billing = [one for one in chain if one._role is not Role.FAILURES]
         adapter = next((one for one in reversed(chain) if one._role is Role.ADAPTER), None)
+        if adapter is not None and adapter._model.endswith(f"/{prompt.model}"):
+            prompt = prompt._replace(model=adapter._model)  # `set_price` may use LiteLLM's name
         prices: Prices = {}
         for one in billing or chain:
             prices |= one._prices
@@ -145,8 +147,7 @@ class Watch:
         )
         for one in chain:
             one._has_seen_request, one._latest = True, exchange
-        if adapter is None or len(billing) > 1:
-            remember(self._ctx, exchange)
+        remember(self._ctx, exchange)
         owner = adapter or (billing or chain)[-1]
         if owner._role is not Role.CLIENT:
             owner._exchanges.add(exchange)

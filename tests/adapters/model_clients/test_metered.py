@@ -16,6 +16,7 @@ from tests.support.extras import needs_extra
 
 needs_extra("model-tests", "langgraph", "openai-agents", "pydantic-ai")
 
+import agents
 import httpx
 import httpx2
 import openai
@@ -32,8 +33,10 @@ from pydantic_ai.usage import RequestUsage
 
 from agentnode import Agent, Context, Retry, TaskFailedError
 from coord.client import Budget
+from coord.integrations.model_calls import prices
+from coord.integrations.openai_agents import run_agent
 from coord.integrations.pydantic_ai import CoordDurability
-from coord.integrations.usage import charge_usage, metered, rate_limits
+from coord.integrations.usage import charge_usage, metered, rate_limits, set_price
 from coord.testing import LocalCluster
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import ADAPTERS, ASYNC, BLOCKING, CLAUDE, GPT, STREAMED, WAYS, Ways
@@ -102,6 +105,7 @@ class Outcome:
     spent: int
     other: int
     minutes: float
+    rejected: int
 
 
 async def run(body: Callable[[Context], Awaitable[Any]], attempts: int = 1, **task: Any) -> Outcome:
@@ -126,7 +130,8 @@ async def run(body: Callable[[Context], Awaitable[Any]], attempts: int = 1, **ta
         calls = await cluster.client.history.model_calls(handle.task_id)
         tokens = [(one.input_tokens, one.output_tokens) for one in calls]
         spent = [(await limits.get(name)).spent for name in ("tokens", "other")]
-        return Outcome(result, tokens, [one.usd for one in calls], *spent, minutes)
+        rejected = (await cluster.client.history.cost()).total.rejected_calls
+        return Outcome(result, tokens, [one.usd for one in calls], *spent, minutes, rejected)
 
 
 async def ask(ways: Ways, way: str, **options: Any) -> Outcome:
@@ -164,14 +169,14 @@ async def test_httpx_is_observed_like_httpx2(way: str) -> None:
 async def test_an_outage_costs_nothing(way: str) -> None:
     seen = await ask(Provider(503, "refuse").ways(), way, attempts=2)
     assert isinstance(seen.result, TaskFailedError)
-    assert (seen.calls, seen.spent) == ([], 0)
+    assert (seen.calls, seen.spent, seen.rejected) == ([], 0, 2)
 
 
 @pytest.mark.parametrize("way", ["openai", "anthropic_stream", *ADAPTERS])
 async def test_each_retry_of_a_client_is_a_request(way: str) -> None:
     seen = await ask(Provider("timeout", 503, "ok").ways(retries=2), way)
     assert (seen.result, sorted(seen.calls)) == (TEXT, [(0, 0), (100, 20)])
-    assert seen.spent == ESTIMATE + 120
+    assert (seen.spent, seen.rejected) == (ESTIMATE + 120, 1)
 
 
 @pytest.mark.parametrize("way", [*ASYNC, *STREAMED, *ADAPTERS])
@@ -329,6 +334,55 @@ async def test_a_stream_may_be_read_after_rate_limits_and_charged_by_hand() -> N
 
     seen = await in_step(body)
     assert (seen.calls, seen.spent) == ([(100, 20)], 120)
+
+
+@pytest.mark.parametrize("is_metered", [False, True])
+async def test_a_loop_may_stop_at_the_finish_reason(is_metered: bool) -> None:
+    llm = metered(Provider().openai(), "tokens") if is_metered else Provider().openai()
+
+    async def body(ctx: Context) -> None:
+        with rate_limits():
+            async for chunk in await llm.chat.completions.create(**QUESTION, stream=True):
+                if chunk.choices[0].finish_reason:
+                    break
+        if not is_metered:
+            charge_usage(ctx, "tokens", {"input_tokens": 100, "output_tokens": 20})
+
+    seen = await in_step(body)
+    assert (seen.calls, seen.spent) == ([(100, 20)], 120)
+
+
+async def test_a_node_may_pass_its_message_to_charge_usage() -> None:
+    ways = Provider().ways()
+
+    class Charging:
+        def __init__(self, ctx: Context, model: Any) -> None:
+            self.ctx, self.model = ctx, model
+
+        async def ainvoke(self, messages: list[Any]) -> Any:
+            charge_usage(self.ctx, "tokens", message := await self.model.ainvoke(messages))
+            return message
+
+    graph = ways._graph
+    ways._graph = lambda ctx, model, prompt: graph(ctx, Charging(ctx, model), prompt)
+    seen = await ask(ways, "langgraph_openai")
+    assert (seen.calls, seen.spent) == ([(100, 20)], 120)
+
+
+async def test_an_own_price_may_use_the_frameworks_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(prices, "_overrides", {})
+    set_price("acme/zeta", input=1, output=1)
+    model = agents.OpenAIResponsesModel("zeta", Provider().openai())
+
+    class Prefixed(agents.Model):
+        get_response, stream_response = model.get_response, model.stream_response
+
+    Prefixed.model = "acme/zeta"
+
+    async def body(_: Context) -> None:
+        await run_agent(agents.Agent(name="a", model=Prefixed()), "Hi")
+
+    assert (await run(body)).usd == [pytest.approx(120e-6)]
 
 
 async def test_a_graph_counts_each_prompt_of_a_batch_once() -> None:
