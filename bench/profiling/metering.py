@@ -7,6 +7,7 @@ Batches of plain and metered calls alternate, and the median of their difference
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import statistics
 import tempfile
@@ -23,7 +24,8 @@ from coord.client import Budget, Client
 from coord.integrations.usage import metered
 from coord.localcluster import LocalCluster, free_base_port
 
-BATCHES, CALLS = 15, 20
+BATCHES = 9
+LOADS = ((1, 20), (20, 3))  # the tasks that run concurrently, and the calls of each
 # The characters of the prompt, and the chunks of the stream, if any.
 SHAPES = {
     "4 KB prompt": (4_000, 0),
@@ -61,8 +63,8 @@ _clients: dict[bool, Any] = {False: _plain, True: metered(_plain, "tokens")}
 
 
 @agent.task(limits={"tokens": 2_000})
-async def batch(ctx: Context, shape: str, is_metered: bool) -> float:
-    """Return the process's CPU time for one call and its step, in milliseconds."""
+async def converse(ctx: Context, shape: str, is_metered: bool, calls: int) -> None:
+    """Make each call in a step."""
     chars, chunks = SHAPES[shape]
     messages = [{"role": "user", "content": "word " * 400}] * (chars // 2_000)
 
@@ -77,24 +79,29 @@ async def batch(ctx: Context, shape: str, is_metered: bool) -> float:
             async for _ in response:
                 pass
 
-    began_s = time.process_time()
-    for number in range(CALLS):
+    for number in range(calls):
         await ctx.step(ask, number)
-    return (time.process_time() - began_s) * 1000 / CALLS
+
+
+async def _cpu_ms_per_call(shape: str, is_metered: bool, tasks: int, calls: int) -> float:
+    began_s = time.process_time()
+    handles = [converse.submit(shape, is_metered, calls) for _ in range(tasks)]
+    await asyncio.gather(*(one.result() for one in await asyncio.gather(*handles)))
+    return (time.process_time() - began_s) * 1000 / (tasks * calls)
 
 
 async def measure(endpoints: list[str]) -> None:
-    """Print a line for each shape of call."""
+    """Print a line for each load and shape of call."""
     async with Client(endpoints) as client, agent.connect(client), agent.serve():
         await client.limits.set("tokens", budget=Budget(10**12))
-        for shape in SHAPES:
+        for load, shape in itertools.product(LOADS, SHAPES):
             pairs = [
-                [await (await batch.submit(shape, one)).result() for one in (False, True)]
+                [await _cpu_ms_per_call(shape, one, *load) for one in (False, True)]
                 for _ in range(BATCHES)
             ]
             plain = statistics.median(one for one, _ in pairs)
             added = statistics.median(after - before for before, after in pairs)
-            print(f"{shape}: {plain:.2f} ms without metering, {added:+.2f} ms with it")
+            print(f"{load[0]:2} at a time, {shape}: {plain:.2f} ms, metering {added:+.2f} ms")
 
 
 def main() -> None:
