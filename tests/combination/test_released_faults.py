@@ -30,7 +30,7 @@ NEWER_FEATURES = (
     "middleware",
     "notebook",
     "priority",
-    "rename",
+    "requests",
 )
 
 

@@ -70,6 +70,11 @@ async def send_mail(address: str) -> str:
     "chat": _CHAT,
     "production": _CHAT,
     "costs": _OPENAI,
+    "failed-runs": """
+import json
+async def ask_model(topic: str) -> str:
+    return json.dumps({"query": world.model(topic)})
+""",
     "rate-limits": """
 async def ask_model(prompt: str) -> tuple[str, int]:
     return world.model(prompt), 0

@@ -158,7 +158,7 @@ def _sweep(ctx: Context, tables: CostTables, most: int) -> int:
     for period in sorted(tables.all_uses):
         low: Any = (namespace, period, queue)
         high: Any = (namespace, period, queue + "\0")
-        keys = (key for key in tables.rows.keys_between(low, high) if tables.live(key) is None)
+        keys = filter(lambda key: tables.live(key) is None, tables.rows.keys_between(low, high))
         erased += list(islice(keys, most - len(erased)))
     for key in erased:
         tables.remove(ctx, key)

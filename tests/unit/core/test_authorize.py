@@ -141,6 +141,7 @@ def test_every_action_is_a_method() -> None:
         "supply",
         "evict runs",
         "seal journals",
+        "erased costs",
     }
     assert {spec.access.action for spec in REGISTRY.commands.values()} - methods == internal
 

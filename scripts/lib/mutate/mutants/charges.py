@@ -19,8 +19,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "late-charge-adds-to-the-estimate",
-        "coord/core/tasks/commands/limits.py",
-        "amount -= assumed",
+        "coord/core/tasks/attempts/accounts.py",
+        "amount -= assumed if self._is_this_period(name, lease.ended_wall_ms) else 0",
         "pass",
         f"{_CORE}::test_a_late_report_replaces_the_estimates_of_a_use_and_of_the_tenant",
     ),

@@ -171,8 +171,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "paused-queue-hands-out",
         "coord/core/tasks/commands/claim.py",
-        "if known is None or known.paused or known.deleting or",
-        "if known is None or",
+        "not (queue.paused or queue.deleting or",
+        "not (",
         _SCENARIOS,
     ),
     mutant(

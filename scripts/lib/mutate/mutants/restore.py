@@ -28,8 +28,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "tasks-assigned-on-hold",
         "coord/core/tasks/commands/claim.py",
-        " or ctx.on_hold:",
-        ":",
+        " or ctx.on_hold or tables.declared",
+        " or tables.declared",
         _SCENARIOS,
     ),
     mutant(
