@@ -29,6 +29,7 @@ class Use:
         self.held, self.name = held, name
         self.charged = self.called_step = self.ran_step = False
         self.requests = self.rejections = 0  # of model requests
+        self.counts_models = name == "tokens"  # or a rejected request has named it
         self._limits, self.cost, self._number = limits, cost, held.new_use()
         self._succeeded: bool | None = None
 
@@ -66,10 +67,11 @@ class Use:
     async def give_back(self) -> None:
         """Release the limit, unless the end of the lease does that. A budget is not charged the
         cost if the block has charged it, has only replayed steps, or has made only model requests
-        that were rejected."""
+        that were rejected. After a success, that applies only to a budget that counts them."""
         held = self.held
         is_paid = self.charged or (self.called_step and not self.ran_step)
-        is_paid |= 0 < self.requests == self.rejections
+        if self.counts_models or not self._succeeded:
+            is_paid |= 0 < self.requests == self.rejections
         charge = 0 if is_paid and held.spending.is_reportable else None
         while not held.lost and clock.now_s() < held.lease_expires:
             try:

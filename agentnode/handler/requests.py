@@ -98,6 +98,7 @@ class ModelRequest:
             budgets = self._start["charges"]
             for name, block in self._origin.blocks.items():
                 block.rejections += not budgets or name in budgets
+                block.counts_models |= name in budgets
             self._end(REJECTED, budgets)
 
     def unknown(self, at_least: Mapping[str, int] | None = None) -> None:

@@ -39,6 +39,7 @@ MAX_OPEN: Final = 256
 """The open requests that one lease keeps. Further ones count only if their end is reported."""
 
 _MAX_TOKENS: Final = 10**15
+_UNNAMED: Final = ""  # in `Requests.released`, for a request that has named no budget
 
 
 def count_requests(accounts: Accounts, calls: list[ReportedCall], charged: Amounts) -> None:
@@ -54,7 +55,7 @@ def count_requests(accounts: Accounts, calls: list[ReportedCall], charged: Amoun
                 requests.open[call.request] = _opened(accounts, call)
         if accounts.is_late:
             _presume_unknown(accounts, requests)
-            for name in sorted(_released([requests])):
+            for name in sorted(_released([requests], _declared(accounts.task))):
                 accounts.charge(name, 0)
                 accounts.charge_tenant(name, 0)
     accounts.bookings += other_charges(CallKind.CHARGE, charged, wall_ms)
@@ -69,7 +70,7 @@ def settle_lease(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
             accounts = Accounts(ctx, tables, task, task.token)
             _presume_unknown(accounts, record.requests)
             bookings = accounts.bookings
-        _waive_estimates(spending, task.token, lease)
+        _waive_estimates(spending, task, lease)
     reservations.note_assumed(ctx, tables, task, lease)
     bookings += _final_bookings(ctx, tables, task, lease)
     if bookings:
@@ -121,7 +122,8 @@ def _end(accounts: Accounts, requests: Requests, call: ReportedCall, charged: Am
         accounts.bookings.append(Booking(call._replace(charges=charges), wall_ms))
     elif call.kind == CallKind.REJECTED:
         names = {TOKENS, *_declared(accounts.task)}
-        requests.released |= names & dict(call.charges).keys() if call.charges else names
+        named = names & dict(call.charges).keys()
+        requests.released |= named if call.charges else {TOKENS, _UNNAMED}
         accounts.bookings.append(Booking(_without_usage(call, CallKind.REJECTED), wall_ms))
 
 
@@ -219,14 +221,16 @@ def _assume_again(accounts: Accounts, requests: Requests, opened: OpenRequest) -
             accounts.bookings.append(assumed_estimate(name, amount, wall_ms))
 
 
-def _released(leases: list[Requests]) -> set[str]:
-    """Return the budgets of rejected requests, if these leases have had no other requests."""
+def _released(leases: list[Requests], presumed: Amounts) -> set[str]:
+    """Return the budgets of rejected requests, if these leases have had no other requests. One
+    that has named none has the `presumed` ones."""
     if any(one.was_served or one.open for one in leases):
         return set()
-    return set[str]().union(*[one.released for one in leases])
+    names = set[str]().union(*[one.released for one in leases])
+    return (names - {_UNNAMED}).union(presumed) if _UNNAMED in names else names
 
 
-def _waive_estimates(spending: Spending, token: int, lease: Lease) -> None:
+def _waive_estimates(spending: Spending, task: Task, lease: Lease) -> None:
     """Waive the estimates that requests have released or taken. A lease that is returned, as by a
     suspension, is charged no estimate, so its requests count with those of the next."""
     leases = [
@@ -236,10 +240,12 @@ def _waive_estimates(spending: Spending, token: int, lease: Lease) -> None:
     ]
     if not leases:
         return
-    if waived := _released(leases).union(*[one.estimated for one in leases]):
+    # A task that succeeds without its model has done what its other budgets count, such as emails.
+    presumed = {} if lease.result is Result.SUCCESS else _declared(task)
+    if waived := _released(leases, presumed).union(*[one.estimated for one in leases]):
         lease.charges = {**dict.fromkeys(sorted(waived), 0), **(lease.charges or {})}
     if lease.result is not Result.RETURNED:
-        spending.settled = token
+        spending.settled = task.token
 
 
 def _final_bookings(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> list[Booking]:
