@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from contextvars import ContextVar
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
@@ -9,6 +10,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
     "context", default=None
 )
+has_run_handlers = threading.Event()  # in this process
 
 
 def current_context() -> AsyncTaskContext | TaskContext | None:
@@ -23,3 +25,5 @@ def current_context() -> AsyncTaskContext | TaskContext | None:
 def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     """Call this in the asyncio task or the thread of the handler."""
     current_handler.set(context)
+    if not has_run_handlers.is_set():
+        has_run_handlers.set()

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import functools
 import inspect
+import threading
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from agentnode import current_context
+from agentnode import AsyncTaskContext, TaskContext, current_context
+from agentnode.base.logs import get_logger
+from agentnode.handler.current import has_run_handlers
 from coord.integrations.model_calls.budgets import Budgets, check_budgets
 from coord.integrations.model_calls.http import is_observable
 from coord.integrations.model_calls.watching import Role, Watch
@@ -15,6 +18,7 @@ from coord.integrations.model_calls.watching import Role, Watch
 _Client = TypeVar("_Client")
 
 _GOOGLE_HTTP: Final = ("_httpx_client", "_async_httpx_client")
+_POOL_THREADS: Final = ("ThreadPoolExecutor", "asyncio_")  # the starts of their names
 
 
 def metered(client: _Client, budget: Budgets = None) -> _Client:
@@ -42,15 +46,32 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     )
 
 
+def _caller() -> AsyncTaskContext | TaskContext | None:
+    """Return the handler that makes a call. A thread pool does not pass it on."""
+    ctx, thread = current_context(), threading.current_thread()
+    if ctx is None and has_run_handlers.is_set() and thread.name.startswith(_POOL_THREADS):
+        _warn_of_thread_pool()
+    return ctx
+
+
+@functools.cache  # once in each process
+def _warn_of_thread_pool() -> None:
+    get_logger("agentnode.task").warning(
+        "a metered client was called in a thread pool, where no task is known, so such calls are"
+        " neither recorded nor charged. In a handler, use asyncio.to_thread(f) or"
+        " pool.submit(contextvars.copy_context().run, f)"
+    )
+
+
 def _watched(function: Callable[..., Any], budget: Budgets) -> Callable[..., Any]:
     @functools.wraps(function)
     def blocking(*args: Any, **kwargs: Any) -> Any:
-        with Watch(current_context(), Role.CLIENT, budget):
+        with Watch(_caller(), Role.CLIENT, budget):
             return function(*args, **kwargs)
 
     @functools.wraps(function)
     async def asynchronous(*args: Any, **kwargs: Any) -> Any:
-        with Watch(current_context(), Role.CLIENT, budget):
+        with Watch(_caller(), Role.CLIENT, budget):
             return await function(*args, **kwargs)
 
     return asynchronous if inspect.iscoroutinefunction(inspect.unwrap(function)) else blocking

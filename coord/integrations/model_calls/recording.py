@@ -58,8 +58,8 @@ def record(
     """Record a call with what it costs each budget, by `end_request` if its start was reported. It
     has been paid for, so nothing that it reports may fail the task."""
     if field(field(reported, "usage_metadata"), "total_cost") == 0:  # from LangChain's cache
-        for name, amount in charges.items():
-            ctx.charge(name, amount)
+        for name in charges:
+            ctx.charge(name, 0)  # it was free, so the task's estimate does not stand either
         return
     model, provider = _name(model), _name(provider)
     try:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agentnode import AsyncTaskContext, TaskContext
-from agentnode.handler.adapters import enclosing_steps, state_of
+from agentnode.handler.adapters import enclosing_steps, state_of, warn_once
 from coord.client.durations import Duration
 from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
 from coord.integrations.model_calls.exchange import Exchange
@@ -16,6 +16,10 @@ from coord.integrations.model_calls.recording import record, tokens_in
 from coord.integrations.model_calls.tokens import field
 
 _REMEMBERED: Final = 1_000  # the latest requests of each running handler
+_OUTSIDE_ITS_STEP: Final = (
+    "charge_usage was given a call that its step has already recorded, and a replay would count it"
+    " again: remove charge_usage, or move it into that step"
+)
 
 
 @dataclass(slots=True, eq=False)
@@ -96,6 +100,8 @@ def _rest_of_known_calls(
         own = [one for one in tuple(_recent(ctx)) if step in one.steps]
         response_id = field(reported, "id") if field(reported, "usage") else None
         calls = _same_call(own, tokens, response_id) or _adding_up_to(own, tokens)
+        if not step and any(one.is_recorded and one.steps[0] for one in calls):
+            warn_once(ctx, "recorded", _OUTSIDE_ITS_STEP)
         rest: dict[str, int] = {}
         for one in calls:
             one.is_reported = True

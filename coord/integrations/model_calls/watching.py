@@ -47,7 +47,8 @@ class Watch:
         provider: str = "",
     ) -> None:
         self._ctx, self._role, self._prices = ctx, role, prices_of(budget)
-        self._model, self._provider = model, provider
+        self._model = model if isinstance(model, str) else ""  # a custom model may have anything
+        self._provider = provider
         self._is_open = ctx is not None
         self._has_seen_request = self._has_reported = False
         self._exchanges: set[Exchange] = set()  # the open ones that end with this watch
