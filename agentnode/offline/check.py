@@ -97,8 +97,8 @@ class Check:
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
         self.report.warnings += nondeterminism_warnings(self.registry)
-        await self._check_owners()
-        total, running = await self._count(), set[asyncio.Future[None]]()
+        is_moving = await self._check_owners()
+        total, running = await self._count(is_moving=is_moving), set[asyncio.Future[None]]()
 
         async def until_at_most(count: int) -> None:
             while len(running) > count:
@@ -117,8 +117,9 @@ class Check:
                 one.cancel()
         return self.report
 
-    async def _check_owners(self) -> None:
-        """A hold that ends when the old workers have stopped is part of a normal move."""
+    async def _check_owners(self) -> bool:
+        """Return whether a declaration may be moving to another queue. A hold that ends when the
+        old workers have stopped is part of a normal move."""
         held, left, former_queues = await self.registry._owners.preview(self.client)
         for one in held:
             (self.report.warnings if one.is_temporary else self.report.held_back).append(str(one))
@@ -131,6 +132,7 @@ class Check:
                     f" not move. Check them with `--queues {shlex.quote(queue)}`, and keep a worker"
                     " on that queue until they have finished"
                 )
+        return bool(held or former_queues)
 
     async def _first_run_in(self, queue: str) -> str:
         """Mailbox agents do not count, because they move by themselves."""
@@ -142,12 +144,15 @@ class Check:
                     return info.task_id
         return ""
 
-    async def _count(self) -> int:
+    async def _count(self, *, is_moving: bool) -> int:
+        """Except in a move, a missing queue may mean a wrong namespace, which must not pass."""
         total = 0
         for queue in self.queues:
             try:
                 info = await self.client.queues.get(queue)
             except NotFoundError:
+                if not is_moving:
+                    raise
                 self.report.warnings.append(f"queue {queue!r} does not exist in this namespace")
             else:
                 total += info.ready + info.scheduled + info.claimed + info.suspended

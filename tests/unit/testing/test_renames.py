@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from agentnode import Agent
 from agentnode.offline import text
 from agentnode.ownership import owners
-from coord.client import CoordError, TaskState
+from coord.client import CoordError, NotFoundError, TaskState
 from coord.client.owned import records
 from coord.client.owned.unowned import unowned_data
 from coord.integrations.chat import chat_task
@@ -328,6 +328,7 @@ async def test_a_new_function_does_not_get_the_data_of_its_renamed_namesake(app)
 async def test_another_application_is_not_held_back(app, queue, is_running):
     if not is_running:
         await app.workers.stop()
+    await app.client.tasks.submit(queue, type="mailer_ping")  # so that the queue exists
     report = await checked(app.client, app.build("notify", queue, "mailer", "print()"))
     assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
 
@@ -488,3 +489,9 @@ async def test_doctor_shows_a_hold_while_its_workers_run(app):
     assert await holds() == []
     await app.deploy(queue="billing")
     assert await holds() == []
+
+
+async def test_check_fails_for_a_missing_queue_unless_a_declaration_moves_there(app):
+    assert (await checked(app.client, app.build(queue="billing"))).is_safe
+    with pytest.raises(NotFoundError, match="queue 'shpo' does not exist"):
+        await checked(app.client, app.build("notify", "shpo", "mailer", "print()"))
