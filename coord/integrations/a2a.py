@@ -25,6 +25,7 @@ from coord.client.durations import Duration, to_ms
 from coord.integrations.connection import Connection
 from coord.integrations.frameworks import requires
 from coord.integrations.keys import check_prefix, names_in, path, scan
+from coord.integrations.shutdown import ShutdownError, until_shutdown
 
 with requires("a2a", {"a2a-sdk": "1.4"}):
     from a2a.server.cluster import (
@@ -44,7 +45,7 @@ with requires("a2a", {"a2a-sdk": "1.4"}):
         INTERRUPTED_TASK_STATES,
         TERMINAL_TASK_STATES,
     )
-    from a2a.utils.errors import InvalidParamsError
+    from a2a.utils.errors import InternalError, InvalidParamsError
     from a2a.utils.proto_utils import to_stream_response
 
 __all__ = ["CoordEventStream", "CoordRequestHandler", "CoordTaskStore"]
@@ -234,7 +235,9 @@ class CoordRequestHandler(DefaultRequestHandler):
 
     async def on_subscribe_to_task(self, params: Any, context: Any) -> AsyncGenerator[Any]:
         """Yield the task, and then its events from any replica."""
-        async with aclosing(super().on_subscribe_to_task(params, context)) as events:
+        async with aclosing(
+            _interruptible(super().on_subscribe_to_task(params, context))
+        ) as events:
             token = _is_subscribing.set(True)
             try:
                 first = await anext(events, None)  # the SDK chooses its source here
@@ -244,6 +247,23 @@ class CoordRequestHandler(DefaultRequestHandler):
                 yield first
             async for event in events:
                 yield event
+
+    async def on_message_send_stream(self, params: Any, context: Any) -> AsyncGenerator[Any]:
+        """Yield the events that a message causes."""
+        source = super().on_message_send_stream(params, context)
+        async with aclosing(_interruptible(source)) as events:
+            async for event in events:
+                yield event
+
+
+async def _interruptible(source: AsyncGenerator[Any]) -> AsyncGenerator[Any]:
+    """End with an error at shutdown, so that the client does not take the stream for complete."""
+    try:
+        async with aclosing(until_shutdown(source)) as events:
+            async for event in events:
+                yield event
+    except ShutdownError:
+        raise InternalError("The server is shutting down. Subscribe to the task again.") from None
 
 
 async def _watch(keys: _Keys, after: int, client: Client, _: Fence | None) -> Watch | None:

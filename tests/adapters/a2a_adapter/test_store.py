@@ -23,7 +23,7 @@ from a2a.helpers import get_artifact_text, new_raw_artifact, new_text_message
 from a2a.server.cluster import ConcurrentTaskModificationError, TaskVersion
 from a2a.server.context import ServerCallContext
 from a2a.server.tasks import InMemoryTaskStore
-from a2a.utils.errors import InvalidParamsError
+from a2a.utils.errors import InternalError, InvalidParamsError
 
 from coord import localcluster
 from coord.client import Client
@@ -194,6 +194,23 @@ async def converse(endpoints: Any, fault: Callable[[], Awaitable[None]]) -> None
 async def test_two_replicas_of_the_guide_share_their_tasks() -> None:
     async with local_node() as node:
         await converse(node.address, partial(asyncio.sleep, 0))
+
+
+async def test_a_shutdown_ends_a_subscription_with_an_error() -> None:
+    guide = Page("guides/frameworks/mcp.md", "Replicate an A2A server").module()
+    message = new_text_message("Hi", role=types.Role.ROLE_USER)
+    async with (
+        local_node() as node,
+        Client(node.address) as client,
+        httpx.AsyncClient(trust_env=False, verify=False, timeout=120) as http,
+    ):
+        async with served(partial(guide.create_app, client)) as url:
+            agent = await create_client(url, ClientConfig(httpx_client=http))
+            sent = [x async for x in agent.send_message(types.SendMessageRequest(message=message))]
+            events = agent.subscribe(types.SubscribeToTaskRequest(id=sent[0].task.id))
+            await anext(events)
+        with pytest.raises(InternalError, match="Subscribe to the task again"):
+            await anext(events)
 
 
 @pytest.mark.long
