@@ -18,7 +18,7 @@ from agentnode import (
     key,
     minutes,
 )
-from coord.integrations.chat import Turn, call_tool, chat_app, chat_task, conversation, following
+from coord.integrations.chat import Turn, call_tool, chat_app, chat_task, following
 from coord.testing import LocalCluster, crash_everywhere, replay
 from tests.support import chat_shop
 from tests.support.chat import Site, only_ada
@@ -341,7 +341,6 @@ async def test_a_turn_replays_offline(cluster, site, tmp_path):
 
 async def test_limits_are_visible(cluster, monkeypatch):
     monkeypatch.setattr(following, "MAX_ANSWER_CHARS", 10_000)
-    monkeypatch.setattr(conversation, "MAX_TURNS", 1)
 
     async def reply(ctx, turn):
         ctx.emit(str(len(await call_tool(ctx, lambda: "ü" * 70_000))))
@@ -351,7 +350,6 @@ async def test_limits_are_visible(cluster, monkeypatch):
     (_, _, output), *rest = (await site.say("a")).shown
     assert list(output) == ["truncated"]
     assert rest == ["70000", ("omitted", {"reason": "The answer is too long."})]
-    assert "Start a new one" in (await site.say("b")).text
 
 
 async def test_a_stalled_reader_holds_little_and_misses_nothing(cluster):

@@ -7,7 +7,7 @@ import inspect
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
-from hashlib import sha256
+from functools import partial
 from typing import Any, Final
 
 from pydantic import ValidationError
@@ -21,7 +21,8 @@ from agentnode.base.outcome import HeldBackError
 from agentnode.sdk.function import TaskFunction
 from coord.client import CoordError
 from coord.client.serializer.surrogates import well_formed_json
-from coord.integrations.chat.conversation import MAX_UNFINISHED, ChatError, Conversation, check_id
+from coord.integrations.chat import posting
+from coord.integrations.chat.conversation import ChatError, Conversation, check_id
 from coord.integrations.chat.parts import Exchange
 from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.chat.protocols.base import Post, Protocol
@@ -35,7 +36,6 @@ MAX_BODY_BYTES: Final = 16 * 1024 * 1024  # clients post the whole conversation
 _PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
 _KEEP_ALIVE: Final = ":\n\n"  # proxies close idle connections
 _UNAVAILABLE: Final = "The chat is unavailable. Send the request again."
-_EDITED: Final = "A stored message cannot be edited or answered again. Send a new message."
 
 _logger = logging.getLogger("coord.integrations.chat")
 
@@ -99,20 +99,21 @@ class _Endpoint:
             where = ".".join(map(str, first["loc"])) or "body"
             raise ChatError(400, f"Invalid request: {where}: {first['msg']}.") from None
         conversation, user = await self._open(request, post.conversation)
-        turns = conversation.turns
         if post.message_id is None:
             turn = _latest(conversation)
-        elif (turn := conversation.find(post.message_id)) is None:
-            turn = await self._start(request, conversation, post.message_id, post.text, user)
-        elif turn.text != post.text or (post.is_regeneration and turn != turns[-1]):
-            raise ChatError(409, _EDITED)
+        else:
+            message = posting.Message(post.message_id, post.text)
+            if post.is_regeneration:
+                message = message._replace(intent="regenerate")
+            task_for = partial(self._task_for, request, user)
+            turn = await posting.post(conversation, message, user, task_for)
         if post.decisions:
             await conversation.decide(post.decisions, user)
         return _Stream(self._protocol(post), conversation, turn)
 
     async def messages(self, request: Request) -> Response:
         conversation, _ = await self._open(request, request.path_params["id"])
-        turns = [await conversation.current(one) for one in conversation.turns]
+        turns, _ = await conversation.page()
         return JSONResponse(self._protocol.messages(turns), headers=_PRIVATE)
 
     async def resume(self, request: Request) -> Response:
@@ -140,20 +141,11 @@ class _Endpoint:
         client = await self._task._connections.client()
         return await self._chat.open(client, name), "" if user is True else user
 
-    async def _start(
-        self, request: Request, conversation: Conversation, message_id: str, text: str, user: str
-    ) -> Exchange:
-        conversation.check_new(message_id, text)
-        if len(conversation.running) >= MAX_UNFINISHED:
-            raise ChatError(429, "Too many messages are waiting. Wait for the answer, or stop it.")
-        key = "chat/" + sha256(f"{conversation.topic}/{message_id}".encode()).hexdigest()
-        task = self._task.options(idempotency_key=key)
-        if self._labels is not None:
-            added = await _call(self._labels, request, user)
-            task = task.options(labels={**added, **task._options["labels"]})
-        handle = await task.submit(conversation.name, text, message_id, user)
-        await conversation.add(turn := Exchange(handle.task_id, message_id, text))
-        return turn
+    async def _task_for(self, request: Request, user: str) -> TaskFunction[..., str]:
+        if self._labels is None:
+            return self._task
+        added = await _call(self._labels, request, user)
+        return self._task.options(labels={**added, **self._task._options["labels"]})
 
 
 async def _call(callback: Callable[..., Any], *arguments: Any) -> Any:
@@ -225,7 +217,5 @@ async def _body_of(request: Request) -> bytes:
 async def _error_response(request: Request, error: Exception) -> Response:
     if isinstance(error, ChatError):
         return JSONResponse({"error": str(error)}, error.status)
-    if isinstance(error, CoordError) and error.reason == "IDEMPOTENCY_CONFLICT":
-        return JSONResponse({"error": _EDITED}, 409)
     _logger.warning("%s %r failed: %s", request.method, request.url.path, error)
     return JSONResponse({"error": _UNAVAILABLE}, 503)

@@ -2,40 +2,37 @@
 
 Submitting a turn's task is what accepts a message. Both the web process and the task record the
 start, so either may die. The task records its own answer, and any reader records that of a task
-that was cancelled or has died. Duplicates are harmless: the first record of the highest rank
-counts. The first record's headers are its turn's labels, by which `coord erase` finds the topic.
+that was cancelled or has died. Duplicates are harmless: see `records`.
+The first record's headers are its turn's labels, by which `coord erase` finds the topic.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing, closing, suppress
 from typing import Final, NamedTuple
 
 from coord.client import FailedPreconditionError, NotFoundError, TaskState
 from coord.client.durations import Duration
+from coord.integrations.chat.attachments import Upload, read_file, store_file
 from coord.integrations.chat.following import Follower, Viewer, read_parts
-from coord.integrations.chat.parts import Exchange, Status
+from coord.integrations.chat.parts import ChatError as ChatError  # noqa: PLC0414
+from coord.integrations.chat.parts import Exchange, File, Status, position
+from coord.integrations.chat.records import MAX_PAGE_TURNS, Records, start_key
 
-MAX_TURNS: Final = 1_000
 MAX_UNFINISHED: Final = 10
-MAX_BYTES: Final = 8 * 1024 * 1024
 MAX_TEXT_CHARS: Final = 100_000
 MAX_ID_BYTES: Final = 128
+_RECENT_TURNS: Final = 50
+_MAX_RESULT_BYTES: Final = 16_000  # of a tool in the browser, which travels as a decision's reason
 _HEARTBEAT_S: Final = 15.0
-_RANKS: Final = {"running": 0, "stopped": 1, "failed": 1, "completed": 2}
-
-
-class ChatError(Exception):
-    """A request that cannot be served, with its HTTP status."""
-
-    def __init__(self, status: int, message: str) -> None:
-        super().__init__(message)
-        self.status = status
 
 
 class Decision(NamedTuple):
+    """The answer to a request for approval. For a tool that runs in the browser, `reason` is its
+    result or its error."""
+
     approval: str
     approved: bool
     reason: str
@@ -48,100 +45,146 @@ def check_id(what: str, value: str) -> None:
         )
 
 
+def check_message(message_id: str, text: str, *, has_files: bool) -> None:
+    check_id("message", message_id)
+    if not (text.strip() or has_files) or len(text) > MAX_TEXT_CHARS:
+        raise ChatError(400, f"A message must have 1 to {MAX_TEXT_CHARS:,} characters of text.")
+
+
 class Conversation:
-    """One reader's view of a conversation, as of its last `load`."""
+    """One reader's view of the newest turns of a conversation, as of its last `load`."""
 
     def __init__(self, viewer: Viewer, prefix: str, expire_after_ms: Duration) -> None:
         self.name, self.topic = viewer.conversation, prefix + viewer.conversation
-        self._viewer, self._client = viewer, viewer.client
+        self._viewer, self.client = viewer, viewer.client
         self._expire_after_ms = expire_after_ms
-        self._turns: dict[str, Exchange] = {}
-        self._offset = self._size = 0
+        self.records = Records(self.client, self.topic)
 
     @property
     def turns(self) -> list[Exchange]:
-        """The turns in the order in which they run."""
-        return sorted(self._turns.values(), key=_position)
+        """The loaded turns in the order in which they run, without those that were replaced."""
+        return self.records.turns()
 
     @property
     def running(self) -> list[Exchange]:
         return [one for one in self.turns if one.status == "running"]
 
+    @property
+    def needs_new_worker(self) -> bool:
+        """True if a worker of release 0.4.0 would give its handler another history."""
+        return any(one.files or one.replaces or one.summary for one in self.records.all.values())
+
     def before(self, turn: Exchange) -> list[Exchange]:
-        return [one for one in self.turns if _position(one) < _position(turn)]
+        return [one for one in self.turns if position(one.task_id) < position(turn.task_id)]
 
     def find(self, message_id: str) -> Exchange | None:
-        return next((one for one in self.turns if one.message_id == message_id), None)
+        return next((one for one in reversed(self.turns) if one.message_id == message_id), None)
+
+    async def search(self, message_id: str) -> Exchange | None:
+        """Find a message among the last 1,000 turns. Raises ChatError if it was replaced."""
+        if self.find(message_id) is None and await self.records.may_precede(message_id):
+            await self.extend(MAX_PAGE_TURNS)
+        if (turn := self.find(message_id)) is not None:
+            return turn
+        if any(one.message_id == message_id for one in self.records.all.values()):
+            raise ChatError(409, "This message is no longer current. Reload the conversation.")
+        return None
 
     async def load(self) -> None:
         """Read the new records, and add those of turns that have ended without one."""
-        await self._read()
-        for turn in self.running:
-            if (status := await self._status_of(turn)) == "running":
+        await self.records.read_newer(_RECENT_TURNS)
+        for known in self.running:
+            if (status := await self._status_of(known)) == "running":
                 continue
-            await self._read()
-            if self._turns[turn.task_id].status == "running":
-                parts = await read_parts(self._viewer, turn.task_id, "remains")
-                await self._write(turn.ended(status, parts))
+            await self.records.read_newer()
+            turn = self.records.all[known.task_id]
+            if (turn.status, turn.retries) == ("running", known.retries):
+                turn = turn.answered(await read_parts(self._viewer, turn.task_id, "remains"))
+                await self.write(turn.ended(status, turn.parts))
 
-    def check_new(self, message_id: str, text: str) -> None:
-        """Raise ChatError unless this message can be added."""
-        check_id("message", message_id)
-        if not text.strip() or len(text) > MAX_TEXT_CHARS:
-            raise ChatError(400, f"A message must have 1 to {MAX_TEXT_CHARS:,} characters of text.")
-        if len(self._turns) >= MAX_TURNS or self._size >= MAX_BYTES:
-            raise ChatError(409, "This conversation has reached its size limit. Start a new one.")
+    async def extend(self, count: int) -> None:
+        """Load older turns until there are `count`, as far as the limits of a request allow."""
+        await self.records.read_older(count)
+
+    async def page(
+        self, limit: int = MAX_PAGE_TURNS, before: str = ""
+    ) -> tuple[list[Exchange], str]:
+        """Return the newest turns, or those `before` a cursor, and the cursor for older ones."""
+        if not 0 < limit <= MAX_PAGE_TURNS:
+            raise ChatError(400, f"The limit must be 1 to {MAX_PAGE_TURNS:,} turns.")
+        records = await Records.at(self.client, self.topic, before) if before else self.records
+        await records.read_older(limit)
+        turns = records.turns()[-limit:]
+        return [await self.current(one) for one in turns], records.cursor(turns)
+
+    async def file(self, file_id: str) -> File:
+        """Return an attachment with its data. Raises ChatError unless this conversation has it."""
+        return await read_file(self.client, self.topic, file_id)
 
     async def create(self) -> None:
         """Create the topic, or postpone its expiry."""
-        await self._client.topics.create(
+        await self.client.topics.create(
             self.topic, max_age_ms=0, expire_after_ms=self._expire_after_ms
         )
 
-    async def add(self, turn: Exchange) -> None:
-        """Record the start of a turn whose task exists."""
-        if self._turns:
-            await self._write(turn)
-        else:
-            task = await self._client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
+    async def add(self, turn: Exchange, files: Sequence[Upload | File] = ()) -> Exchange:
+        """Record the start of a turn whose task exists, after the attachments that are new."""
+        labels = None
+        if not self.records.all:
+            task = await self.client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
+            labels = task.labels
             await self.create()
-            await self._write(turn, task.labels)
+        stored = [
+            one
+            if isinstance(one, File)
+            else await store_file(self.client, self.topic, one, turn, labels)
+            for one in files
+        ]
+        await self.write(turn := turn._replace(files=tuple(stored)), labels, start_key(turn))
+        return self.records.all[turn.task_id]
+
+    async def write(
+        self, turn: Exchange, labels: Mapping[str, str] | None = None, key: str = ""
+    ) -> None:
+        """Record the state of a turn."""
+        await self.client.topics.publish(
+            self.topic, turn.record(), key=key or turn.status, headers=labels, create=False
+        )
+        await self.records.read_newer(_RECENT_TURNS)
 
     async def current(self, turn: Exchange) -> Exchange:
         """Return a turn with its answer so far."""
         if turn.status != "running":
             return turn
-        return turn._replace(parts=await read_parts(self._viewer, turn.task_id))
+        return turn.answered(await read_parts(self._viewer, turn.task_id))
 
     async def decide(self, decisions: Iterable[Decision], user: str) -> None:
         """Answer those requests that are waiting for the user. The first decision is final."""
         turns = [await self.current(one) for one in self.running]
-        asked = {one.approval for turn in turns for one in turn.asking}
-        for approval, approved, reason in decisions:
-            if approval in asked:
-                asked.remove(approval)
-                task, request, name = approval.split(":", 2)
-                with suppress(FailedPreconditionError):  # the stream shows what happened instead
-                    await self._client.tasks.decide(
-                        task,
-                        name,
-                        approve=approved,
-                        request_id=int(request),
-                        by=user,
-                        reason=reason,
-                    )
+        asked = {one.approval: one for turn in turns for one in turn.asking}
+        for decision in decisions:
+            if (part := asked.pop(decision.approval, None)) is None:
+                continue
+            _, approved, reason = decision
+            if part.in_browser and len(reason.encode()) > _MAX_RESULT_BYTES:
+                approved, reason = False, "The result is larger than 16 kB."
+            task, request, name = part.approval.split(":", 2)
+            with suppress(FailedPreconditionError):  # the stream shows what happened instead
+                await self.client.tasks.decide(
+                    task, name, approve=approved, request_id=int(request), by=user, reason=reason
+                )
 
     async def stop(self, *turns: Exchange) -> None:
         """Cancel turns, and keep what they have answered."""
         for turn in reversed(turns):
             with suppress(FailedPreconditionError, NotFoundError):  # it has just finished
-                await self._client.tasks.cancel(turn.task_id, "stopped by the user")
+                await self.client.tasks.cancel(turn.task_id, "stopped by the user")
         await self.load()
 
     async def follow(self, turn: Exchange) -> AsyncGenerator[Exchange]:
         """Yield the states of a turn until it has ended or needs the user's decision. An unchanged
         state is repeated now and then."""
-        while (turn := self._turns[turn.task_id]).status == "running":
+        while (turn := self.records.all[turn.task_id]).status == "running":
             with closing(Follower(self._viewer, turn.task_id, "live")) as follower:
                 follower.start(lambda: _beat(follower.changed))
                 while not follower.has_ended:
@@ -151,7 +194,7 @@ class Conversation:
                         if (paused := await self.current(turn)).asking:
                             yield paused
                             return
-                    yield turn._replace(parts=follower.parts())
+                    yield turn.answered(follower.parts())
                 follower.parts()  # raises if the end was an error
             await self.load()
         yield turn
@@ -170,38 +213,12 @@ class Conversation:
 
     async def _status_of(self, turn: Exchange) -> Status:
         try:
-            task = await self._client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
+            task = await self.client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
         except NotFoundError:
             return "failed"
         if not task.finished:
             return "running"
         return "stopped" if task.state is TaskState.CANCELLED else "failed"
-
-    async def _write(self, turn: Exchange, labels: Mapping[str, str] | None = None) -> None:
-        await self._client.topics.publish(self.topic, turn.record(), headers=labels, create=False)
-        await self._read()
-
-    async def _read(self) -> None:
-        while True:
-            try:
-                page = await self._client.topics.read(self.topic, self._offset, limit=1_000)
-            except NotFoundError:
-                if self._turns:  # it was deleted during this request
-                    raise
-                return
-            for message in page.messages:
-                turn = Exchange.from_record(message.json())
-                known = self._turns.get(turn.task_id)
-                if known is None or _RANKS[turn.status] > _RANKS[known.status]:
-                    self._turns[turn.task_id] = turn
-                self._size += len(message.value)
-            self._offset = page.next_offset
-            if not page.more:
-                return
-
-
-def _position(turn: Exchange) -> tuple[int, str]:
-    return len(turn.task_id), turn.task_id
 
 
 async def _beat(changed: asyncio.Event) -> None:

@@ -3,23 +3,52 @@
 from __future__ import annotations
 
 import json
+from base64 import b64encode
 from collections.abc import Iterable
 from typing import Any, Literal, NamedTuple
 
 Status = Literal["running", "completed", "stopped", "failed"]
 
 
-class Part(NamedTuple):
-    """A piece of an answer. `value` is the text, the tool's input or the data. Text is "running"
-    while it may grow, and a tool is "asking" while it waits for the user's approval."""
+class ChatError(Exception):
+    """A request that cannot be served, with its HTTP status."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class File(NamedTuple):
+    """An attachment of a user's message. Only a handler and a download get its `data`."""
 
     id: str
-    kind: Literal["text", "tool", "data"]
+    media_type: str
+    name: str
+    size: int
+    data: bytes = b""
+
+    @property
+    def url(self) -> str:
+        """The data as a `data:` URL."""
+        return f"data:{self.media_type};base64,{b64encode(self.data).decode()}"
+
+    def __repr__(self) -> str:
+        return f"File({self.id!r}, {self.media_type!r}, {self.name!r}, {self.size})"
+
+
+class Part(NamedTuple):
+    """A piece of an answer. `value` is the text, the tool's input or the data. Text and
+    reasoning are "running" while they may grow. A tool is "asking" while it waits for the user's
+    approval or, if it runs `in_browser`, for its result."""
+
+    id: str
+    kind: Literal["text", "reasoning", "tool", "data"]
     value: Any
     name: str = ""
     state: Literal["running", "asking", "done", "failed", "denied"] = "done"
     output: Any = None  # the tool's result, its error, or the reason for the denial
     approval: str = ""  # TASK:REQUEST:NAME
+    in_browser: bool = False
 
     @property
     def has_ended(self) -> bool:
@@ -36,10 +65,24 @@ class Part(NamedTuple):
         """Return the part as it is stored once its turn has finished."""
         if self.has_ended:
             return self
-        if self.kind == "text":
+        if self.kind in ("text", "reasoning"):
             return self._replace(state="done")
         error = "The turn ended before this call had a result."
         return self._replace(state="failed", output=error, approval="")
+
+    def record(self) -> dict[str, Any]:
+        """Return the JSON data that is stored. Release 0.4.0 takes an unknown kind for a tool call,
+        so reasoning is stored as data."""
+        if self.kind == "reasoning":
+            return self._replace(kind="data", name="reasoning", value={"text": self.value}).record()
+        return self._asdict()
+
+    @classmethod
+    def from_record(cls, record: dict[str, Any]) -> Part:
+        part = cls(**{name: record[name] for name in cls._fields if name in record})
+        if (part.kind, part.name) == ("data", "reasoning"):
+            return part._replace(kind="reasoning", name="", value=part.value["text"])
+        return part
 
 
 class Exchange(NamedTuple):
@@ -50,22 +93,47 @@ class Exchange(NamedTuple):
     text: str
     status: Status = "running"
     parts: tuple[Part, ...] = ()
+    files: tuple[File, ...] = ()
+    replaces: tuple[str, ...] = ()  # the task IDs of the turns that it takes the place of
+    action: str | None = None  # why it cannot be replaced; "" if it can, None if not checked
+    retries: int = 0  # by the user, after it had failed
+    retried_at: int = 0  # the length of its journal at the last of these
+    summary: int = 0  # the offset of the conversation's summary as of this turn
 
     @property
     def asking(self) -> list[Part]:
         return [one for one in self.parts if one.state == "asking"]
+
+    def answered(self, parts: Iterable[Part]) -> Exchange:
+        """Return the turn with its task's output, which follows the notice of what it replaces."""
+        notice = [one for one in self.parts[:1] if one.id == f"{self.task_id}-replaced"]
+        return self._replace(parts=(*notice, *parts))
 
     def ended(self, status: Status, parts: Iterable[Part]) -> Exchange:
         return self._replace(status=status, parts=tuple(one.ended() for one in parts))
 
     def record(self) -> dict[str, Any]:
         """Return the JSON data that is stored."""
-        return {**self._asdict(), "parts": [one._asdict() for one in self.parts]}
+        return {
+            **self._asdict(),
+            "parts": [one.record() for one in self.parts],
+            "files": [[one.id, one.media_type, one.name, one.size] for one in self.files],
+            "replaces": [*self.replaces],
+        }
 
     @classmethod
     def from_record(cls, record: dict[str, Any]) -> Exchange:
-        parts = tuple(Part._make(one[name] for name in Part._fields) for one in record["parts"])
-        return cls(record["task_id"], record["message_id"], record["text"], record["status"], parts)
+        turn = cls(**{name: record[name] for name in cls._fields if name in record})
+        return turn._replace(
+            parts=tuple(map(Part.from_record, record["parts"])),
+            files=tuple(File(*one) for one in record.get("files", ())),
+            replaces=tuple(turn.replaces),
+        )
+
+
+def position(task_id: str) -> tuple[int, str]:
+    """Return a key that sorts turns in the order in which they run."""
+    return len(task_id), task_id
 
 
 def text_of(parts: Iterable[Part]) -> str:
@@ -80,6 +148,11 @@ def denial(reason: str | None) -> str:
 def omitted(owner: str, why: str) -> Part:
     """Return the part that takes the place of output that is unavailable."""
     return Part(f"{owner}-omitted", "data", {"reason": why}, "omitted")
+
+
+def replaced(task_id: str, calls: list[dict[str, Any]]) -> tuple[Part, ...]:
+    """Return the notice of the tool calls that replaced turns have made, if there were any."""
+    return (Part(f"{task_id}-replaced", "data", {"calls": calls}, "replaced"),) if calls else ()
 
 
 to_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode

@@ -5,12 +5,13 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from agentnode import Agent, Concurrency, Context, PermanentError, key
 from agentnode.handler.adapters import is_from_file, is_offline
 from agentnode.ownership.owners import StoredName
-from agentnode.replay.chat import begin_turn, commit_output
+from agentnode.replay.chat import begin_turn
 from agentnode.replay.output import CHAT_LABEL
 from agentnode.sdk.function import TaskFunction
 from coord.client import Client
@@ -18,9 +19,10 @@ from coord.client.durations import Duration
 from coord.client.owned.kinds import CHAT
 from coord.client.serializer.annotations import signature_of
 from coord.client.serializer.surrogates import well_formed
-from coord.integrations.chat.conversation import ChatError, Conversation, check_id
+from coord.integrations.chat.answering import Answering
+from coord.integrations.chat.conversation import Conversation, check_id
 from coord.integrations.chat.following import Viewer
-from coord.integrations.chat.parts import Exchange, Part, text_of
+from coord.integrations.chat.parts import Exchange
 from coord.integrations.chat.turn import Turn
 
 Handler = Callable[[Context, Turn], Awaitable[str | None]]
@@ -42,7 +44,7 @@ def chat_task(
 
     The answer consists of what the handler and its children emit, and the text that it returns.
     The task's arguments are `conversation`, `text`, `message_id` and `user`, and its result is the
-    answer's text. The turns of a conversation run in order.
+    answer's text. `details` is reserved for `chat_app`. The turns of a conversation run in order.
 
     `user_approvals` names the approvals that the chat's user decides. All others, and all with
     `roles`, wait for an operator.
@@ -80,12 +82,18 @@ def chat_task(
             raise TypeError("a chat task must be `async def handler(ctx: Context, turn: Turn)`")
 
         async def turn(
-            ctx: Context, conversation: str, text: str, message_id: str = "", user: str = ""
+            ctx: Context,
+            conversation: str,
+            text: str,
+            message_id: str = "",
+            user: str = "",
+            details: dict[str, Any] | None = None,
         ) -> str:
-            return await chat.answer(ctx, conversation, text, message_id, user)
+            own = Exchange(ctx.task_id, message_id or f"{ctx.task_id}-user", text)
+            return await chat.answer(ctx, conversation, own, user, details or {})
 
         # The worker detects a deploy from the file of the wrapped function.
-        turn.__annotations__["ctx"] = Context
+        turn.__annotations__.update(ctx=Context, details=dict[str, Any] | None)
         vars(turn).update(__signature__=inspect.signature(turn), __wrapped__=handler)
         for name in ("__name__", "__qualname__", "__module__", "__doc__"):
             setattr(turn, name, getattr(handler, name))
@@ -125,71 +133,23 @@ class Chat:
         await conversation.load()
         return conversation
 
-    async def answer(self, ctx: Context, name: str, text: str, message_id: str, user: str) -> str:
-        # A fork is an operator's experiment, so it stays out of the transcript.
-        source = ctx.labels.get("forked_from", "").partition(":")[0]
-
-        def own() -> Exchange:
-            return Exchange(ctx.task_id, message_id or f"{ctx.task_id}-user", text)
-
-        async def read_history() -> list[dict[str, Any]]:
-            if ctx.labels.get(CHAT_LABEL) != name:
-                raise PermanentError(
-                    f"a turn needs the label {CHAT_LABEL}={name}: submit it through its function,"
-                    " or by name once a worker has declared the task"
-                )
-            try:
-                conversation = await self.open(ctx.client, name)
-                if source:
-                    original = conversation.find(message_id) or own()._replace(task_id=source)
-                    earlier = conversation.before(original)
-                else:
-                    earlier = await _join(conversation, own())
-            except ChatError as error:
-                raise PermanentError(str(error)) from None
-            return [one.record() for one in earlier[max(0, len(earlier) - self.history) :]]
-
-        async def read_answer() -> dict[str, Any]:
-            await commit_output(ctx._run)
-            conversation = await self._view(ctx.client, name)
-            if self.expire_after_ms and not source:  # it may have expired during a wait
-                await conversation.create()
-            parts = (await conversation.current(own())).parts
-            if returned and not _letters(text_of(parts)).endswith(_letters(returned)):
-                parts += (Part(f"{ctx.task_id}-result", "text", returned),)
-            return own().ended("completed", parts).record()
-
+    async def answer(
+        self, ctx: Context, name: str, own: Exchange, user: str, details: dict[str, Any]
+    ) -> str:
         if ctx.task_id == "local":
             raise RuntimeError(
                 "a chat task needs a worker: submit it, or call agent.run(task, conversation, text)"
             )
         topic = await self._topic(ctx, name)
         begin_turn(ctx._run)
-        records = await ctx.step(read_history, key="chat history")
-        turn = Turn(name, text, user, [Exchange.from_record(one) for one in records])
-        returned = await self.handler(ctx, turn)
+        view = partial(self._view, ctx.client, name)
+        answering = Answering(ctx, name, topic, view, own, details)
+        returned = await self.handler(ctx, await answering.begin(user, self.history))
         if not isinstance(returned, str | None):
             raise PermanentError(
                 f"a chat task must return text or None, not {type(returned).__name__}: send data"
                 " with ctx.emit"
             )
-        returned = well_formed(returned or "")
-        record = await ctx.step(read_answer, key="chat answer")
-        if not source:
-            await ctx.publish(topic, record, headers=ctx.labels, call_key="chat transcript")
-        return text_of(Exchange.from_record(record).parts)
-
-
-async def _join(conversation: Conversation, turn: Exchange) -> list[Exchange]:
-    """Make sure that a turn is recorded, and return the earlier ones."""
-    known = conversation.find(turn.message_id)
-    if known is None:
-        conversation.check_new(turn.message_id, turn.text)
-        await conversation.add(turn)
-    elif known.task_id != turn.task_id:
-        raise ChatError(409, f"Task {known.task_id} already has this message ID. Use a new one.")
-    return conversation.before(turn)
-
-
-def _letters(text: str) -> str:
-    return "".join(text.split())
+        return await answering.end(
+            well_formed(returned or ""), may_expire=bool(self.expire_after_ms)
+        )
