@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from typing import Any
+from urllib.parse import unquote
 
 from coord.integrations.chat import chat_app
 
@@ -12,21 +13,33 @@ from coord.integrations.chat import chat_app
 class Call:
     """One request, whose response can be inspected, stalled or cut while it streams."""
 
-    def __init__(self, app: Any, method: str, path: str, body: Any, kind: str) -> None:
-        self.status, self.text = 0, ""
+    def __init__(
+        self, app: Any, method: str, path: str, body: Any, kind: str, is_complete: bool = True
+    ) -> None:
+        self.status, self.text, self.content, self.headers = 0, "", b"", {}
         self.reading, self._grown = asyncio.Event(), asyncio.Event()
         self.reading.set()
         self._incoming: asyncio.Queue[dict] = asyncio.Queue()
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
-        self._incoming.put_nowait({"type": "http.request", "body": data})
-        scope = {"type": "http", "method": method, "path": path, "query_string": b""}
+        self.send(data, is_complete=is_complete)
+        path, _, query = path.partition("?")
+        scope = {
+            "type": "http",
+            "method": method,
+            "path": unquote(path),
+            "query_string": query.encode(),
+        }
         scope["headers"] = [(b"content-type", kind.encode()), (b"host", b"127.0.0.1")]
         self.task = asyncio.create_task(app(scope, self._incoming.get, self._send))
 
     async def _send(self, message: dict) -> None:
         await self.reading.wait()
         self.status = message.get("status", self.status)
-        self.text += message.get("body", b"").decode()
+        self.headers |= {
+            name.decode(): value.decode() for name, value in message.get("headers", ())
+        }
+        self.content += message.get("body", b"")
+        self.text += message.get("body", b"").decode(errors="replace")
         self._grown.set()
 
     def __await__(self):
@@ -38,6 +51,11 @@ class Call:
             while text not in self.text:
                 self._grown.clear()
                 await self._grown.wait()
+
+    def send(self, data: bytes, *, is_complete: bool) -> None:
+        self._incoming.put_nowait(
+            {"type": "http.request", "body": data, "more_body": not is_complete}
+        )
 
     def disconnect(self) -> None:
         self._incoming.put_nowait({"type": "http.disconnect"})
@@ -87,9 +105,9 @@ class Site:
         self.name, self.api = name, api
 
     def call(
-        self, method: str, path: str, body: Any = None, kind: str = "application/json"
+        self, method: str, path: str, body: Any = None, kind: str = "application/json", **more: Any
     ) -> Call:
-        return Call(self.app, method, path, body, kind)
+        return Call(self.app, method, path, body, kind, **more)
 
     def post(self, *messages: dict) -> Call:
         return self.call("POST", self.api, {"id": self.name, "messages": messages})

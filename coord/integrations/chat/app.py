@@ -6,13 +6,12 @@ import asyncio
 import inspect
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from functools import partial
 from typing import Any, Final
 
-from pydantic import ValidationError
 from starlette.applications import Starlette
-from starlette.requests import ClientDisconnect, Request
+from starlette.requests import Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
@@ -20,14 +19,15 @@ from starlette.types import Receive, Scope, Send
 from agentnode.base.outcome import HeldBackError
 from agentnode.sdk.function import TaskFunction
 from coord.client import CoordError
-from coord.client.serializer.surrogates import well_formed_json
 from coord.integrations.chat import posting
+from coord.integrations.chat.body import Body, BodyLimits
 from coord.integrations.chat.conversation import ChatError, Conversation, check_id
 from coord.integrations.chat.parts import Exchange
 from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.chat.protocols.base import Post, Protocol
 from coord.integrations.chat.protocols.vercel import Vercel
 from coord.integrations.chat.task import Chat
+from coord.integrations.shutdown import ShutdownError, until_shutdown
 
 Authorize = Callable[[Request, str], Awaitable[str | bool | None] | str | bool | None]
 Labels = Callable[[Request, str], Awaitable[Mapping[str, str]] | Mapping[str, str]]
@@ -36,12 +36,17 @@ MAX_BODY_BYTES: Final = 16 * 1024 * 1024  # clients post the whole conversation
 _PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
 _KEEP_ALIVE: Final = ":\n\n"  # proxies close idle connections
 _UNAVAILABLE: Final = "The chat is unavailable. Send the request again."
+_RESTARTING: Final = "The server is restarting. Reconnect to get the rest of the answer."
 
 _logger = logging.getLogger("coord.integrations.chat")
 
 
 def chat_app(
-    task: TaskFunction[..., str], *, authorize: Authorize, labels: Labels | None = None
+    task: TaskFunction[..., str],
+    *,
+    authorize: Authorize,
+    labels: Labels | None = None,
+    max_body_bytes: int = MAX_BODY_BYTES,
 ) -> Starlette:
     """Return an ASGI application that serves a `chat_task`: at `/vercel` for the Vercel AI SDK, and
     at `/ag-ui` for AG-UI clients.
@@ -51,6 +56,8 @@ def chat_app(
 
     `labels(request, user)` returns further labels for a new turn, such as the user's tenant. It may
     be async too.
+
+    A request larger than `max_body_bytes`, by default 16 MiB, gets 413.
 
     The application uses the cluster that `task.submit` would use.
     """
@@ -63,9 +70,11 @@ def chat_app(
         raise TypeError("authorize must be a function of (request, conversation)") from None
     if labels is not None and not callable(labels):
         raise TypeError("labels must be a function of (request, user)")
-    routes = []
+    if not isinstance(max_body_bytes, int) or max_body_bytes < 1:
+        raise ValueError(f"max_body_bytes must be a positive integer, not {max_body_bytes!r}")
+    limits, routes = BodyLimits(max_body_bytes), []
     for path, protocol in (("/vercel", Vercel), ("/ag-ui", AgUi)):
-        endpoint = _Endpoint(task, chat, authorize, labels, protocol)
+        endpoint = _Endpoint(task, chat, authorize, labels, limits, protocol)
         routes += [
             Route(path, endpoint.post, methods=["POST"]),
             Route(path + "/{id}", endpoint.messages),
@@ -85,20 +94,19 @@ class _Endpoint:
         chat: Chat,
         authorize: Authorize,
         labels: Labels | None,
+        limits: BodyLimits,
         protocol: type[Protocol],
     ) -> None:
         self._task, self._chat, self._authorize, self._protocol = task, chat, authorize, protocol
-        self._labels = labels
+        self._labels, self._limits = labels, limits
 
     async def post(self, request: Request) -> Response:
         """Start a turn, or answer its approvals. A repeated request only streams the turn again."""
-        try:
-            post = self._protocol.parse(await _body_of(request))
-        except ValidationError as error:
-            first = error.errors()[0]
-            where = ".".join(map(str, first["loc"])) or "body"
-            raise ChatError(400, f"Invalid request: {where}: {first['msg']}.") from None
-        conversation, user = await self._open(request, post.conversation)
+        with closing(Body(request, self._limits)) as body:
+            name = await body.find(self._protocol.id_field)
+            user = await self._user(request, name)
+            post = self._protocol.parse(name, await body.read(self._protocol.request))
+        conversation = await self._conversation(name)
         if post.message_id is None:
             turn = _latest(conversation)
         else:
@@ -130,6 +138,13 @@ class _Endpoint:
         return Response(status_code=204)
 
     async def _open(self, request: Request, name: str) -> tuple[Conversation, str]:
+        user = await self._user(request, name)
+        return await self._conversation(name), user
+
+    async def _conversation(self, name: str) -> Conversation:
+        return await self._chat.open(await self._task._connections.client(), name)
+
+    async def _user(self, request: Request, name: str) -> str:
         check_id("conversation", name)
         user = await _call(self._authorize, request, name)
         if not isinstance(user, str | bool | None):  # an error response would count as true
@@ -138,8 +153,7 @@ class _Endpoint:
             )
         if not user:
             raise ChatError(403, "You do not have access to this conversation.")
-        client = await self._task._connections.client()
-        return await self._chat.open(client, name), "" if user is True else user
+        return "" if user is True else user
 
     async def _task_for(self, request: Request, user: str) -> TaskFunction[..., str]:
         if self._labels is None:
@@ -177,21 +191,11 @@ async def _events(
 ) -> AsyncGenerator[str]:
     yield protocol.start()
     try:
-        before = [] if turn is None else conversation.before(turn)
-        yield protocol.select([await conversation.current(one) for one in before], turn)
-        if turn is not None:
-            awaited = [one for one in before if one.status == "running" or protocol.lacks(one)]
-            for one in awaited:
-                if is_sent := protocol.lacks(one):
-                    yield protocol.select(conversation.before(one), one)
-                async with aclosing(conversation.follow_to_end(one)) as states:
-                    async for state in states:
-                        yield (is_sent and protocol.update(state)) or _KEEP_ALIVE
-            if awaited:
-                yield protocol.select(conversation.before(turn), turn)
-            async with aclosing(conversation.follow(turn)) as states:
-                async for state in states:
-                    yield protocol.update(state) or _KEEP_ALIVE
+        async with aclosing(until_shutdown(_updates(protocol, conversation, turn))) as updates:
+            async for text in updates:
+                yield text
+    except ShutdownError:
+        yield protocol.end(_RESTARTING)
     except CoordError as error:
         _logger.warning("the stream of conversation %r failed: %s", conversation.name, error)
         yield protocol.end(_UNAVAILABLE)
@@ -199,19 +203,25 @@ async def _events(
         yield protocol.end()
 
 
-async def _body_of(request: Request) -> bytes:
-    # Another site cannot send this content type without the server's consent.
-    if request.headers.get("content-type", "").split(";")[0].strip().lower() != "application/json":
-        raise ChatError(415, "Content-Type must be application/json.")
-    body = bytearray()
-    try:
-        async for chunk in request.stream():
-            body += chunk
-            if len(body) > MAX_BODY_BYTES:
-                raise ChatError(413, f"The request exceeds {MAX_BODY_BYTES >> 20} MiB.")
-    except ClientDisconnect:
-        raise ChatError(400, "The request was incomplete.") from None
-    return well_formed_json(bytes(body))
+async def _updates(
+    protocol: Protocol, conversation: Conversation, turn: Exchange | None
+) -> AsyncGenerator[str]:
+    before = [] if turn is None else conversation.before(turn)
+    yield protocol.select([await conversation.current(one) for one in before], turn)
+    if turn is None:
+        return
+    awaited = [one for one in before if one.status == "running" or protocol.lacks(one)]
+    for one in awaited:
+        if is_sent := protocol.lacks(one):
+            yield protocol.select(conversation.before(one), one)
+        async with aclosing(conversation.follow_to_end(one)) as states:
+            async for state in states:
+                yield (is_sent and protocol.update(state)) or _KEEP_ALIVE
+    if awaited:
+        yield protocol.select(conversation.before(turn), turn)
+    async with aclosing(conversation.follow(turn)) as states:
+        async for state in states:
+            yield protocol.update(state) or _KEEP_ALIVE
 
 
 async def _error_response(request: Request, error: Exception) -> Response:

@@ -5,21 +5,16 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, Literal
+from contextlib import suppress
+from typing import Annotated, Any, Final, Literal
 
-from pydantic import TypeAdapter
+from pydantic import Field, ValidationError
 
+from coord.client.serializer.surrogates import well_formed_json
 from coord.integrations.chat.conversation import ChatError, Decision
 from coord.integrations.chat.parts import Exchange, Part, to_json
-from coord.integrations.chat.protocols.base import (
-    Content,
-    Event,
-    Post,
-    Protocol,
-    Reason,
-    Wire,
-    text_in,
-)
+from coord.integrations.chat.protocols.base import Content, Event, Post, Protocol, Reason, text_in
+from coord.integrations.chat.protocols.scanning import Last, Raw, Wire
 
 _ANSWER_SCHEMA: Final = {
     "type": "object",
@@ -29,13 +24,14 @@ _ANSWER_SCHEMA: Final = {
 }
 # Without this, a snapshot that has no activity leaves those of the client in place.
 _OWNED: Final = {"@ag-ui/client": {"authoritativeActivityTypes": ["approval", "omitted", "output"]}}
-_CONTENT: Final = TypeAdapter(list[Content])
+_MAX_ANSWER_BYTES: Final = 16 * 1024
+_READ_MESSAGES: Final = 500
 
 
 class _Message(Wire):
     id: str
     role: str
-    content: Any = None
+    content: list[Content] | Raw | None = None
 
 
 class _Answer(Wire, extra="forbid"):  # ignoring edited arguments would run the original ones
@@ -46,39 +42,65 @@ class _Answer(Wire, extra="forbid"):  # ignoring edited arguments would run the 
 class _Resume(Wire):
     interrupt_id: str
     status: Literal["resolved", "cancelled"]
-    payload: _Answer | None = None
+    payload: Raw | None = None
 
     def decision(self) -> Decision:
         if self.status == "cancelled":
             return Decision(self.interrupt_id, False, "")
-        if self.payload is None:
-            raise ChatError(400, 'A resolved interrupt needs a payload such as {"approved": true}.')
-        return Decision(self.interrupt_id, self.payload.approved, self.payload.reason or "")
+        if self.payload is not None and len(self.payload.data) <= _MAX_ANSWER_BYTES:
+            # CopilotKit sends the result of a human-in-the-loop tool as JSON text.
+            with suppress(ValidationError):
+                answer = _Answer.model_validate_json(well_formed_json(self.payload.text().encode()))
+                return Decision(self.interrupt_id, answer.approved, answer.reason or "")
+        raise ChatError(
+            400,
+            'A resolved interrupt needs a payload such as {"approved": true}. Its only other field'
+            ' is "reason", with up to 1,000 characters.',
+        )
+
+
+class _Function(Wire):
+    name: Any = None
+
+
+class _ToolChoice(Wire):
+    function: _Function | Raw | None = None
+
+
+class _Properties(Wire):
+    tool_choice: _ToolChoice | Raw | None = None
 
 
 class _Request(Wire):
-    thread_id: str
-    run_id: str
-    messages: list[_Message]
+    run_id: Annotated[str, Field(max_length=1_000)]
+    messages: Annotated[list[_Message], Last(_READ_MESSAGES)]
     resume: list[_Resume] | None = None
+    forwarded_props: _Properties | Raw | None = None
 
 
 class AgUi(Protocol):
+    id_field, request = "threadId", _Request
+
     def __init__(self, post: Post) -> None:
         super().__init__(post)
         self._run = {"threadId": post.conversation, "runId": post.run_id or uuid.uuid4().hex}
         self._held = post.held
 
     @staticmethod
-    def parse(body: bytes) -> Post:
-        request = _Request.model_validate_json(body)
+    def parse(conversation: str, request: _Request) -> Post:
+        match request.forwarded_props:
+            case _Properties(tool_choice=_ToolChoice(function=_Function(name="copilotkitSuggest"))):
+                # Each request for suggestions would start a turn in a new conversation.
+                raise ChatError(400, "A chat makes no suggestions. Set their providerAgentId.")
         decisions = [one.decision() for one in request.resume or ()]
         held = [one.id for one in request.messages]
-        post = Post(request.thread_id, decisions=decisions, run_id=request.run_id, held=held)
+        post = Post(conversation, decisions=decisions, run_id=request.run_id, held=held)
         if not request.messages or (last := request.messages[-1]).role != "user":
             return post
-        is_plain = isinstance(last.content, str)
-        text = last.content if is_plain else text_in(_CONTENT.validate_python(last.content))
+        if isinstance(last.content, list):
+            text = text_in(last.content)
+        else:
+            text = (last.content and last.content.string()) or ""
         return post._replace(message_id=last.id, text=text)
 
     @staticmethod
@@ -97,7 +119,9 @@ class AgUi(Protocol):
         messages = self.messages(turns)
         ids = [one["id"] for one in messages if one["role"] != "activity"]  # as in a request
         # The client appends the messages that it lacks, even if they belong further up.
-        if any(held != wanted for held, wanted in zip(self._held, ids, strict=False)):
+        is_tail = len(self._held) >= _READ_MESSAGES and self._held[0] in ids
+        start = ids.index(self._held[0]) if is_tail else 0
+        if any(held != wanted for held, wanted in zip(self._held, ids[start:], strict=False)):
             yield {"type": "MESSAGES_SNAPSHOT", "messages": [], "metadata": _OWNED}
         yield {"type": "MESSAGES_SNAPSHOT", "messages": messages, "metadata": _OWNED}
         self._held = ids

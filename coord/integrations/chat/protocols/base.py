@@ -11,23 +11,17 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from typing import Annotated, Any, ClassVar, Final, NamedTuple
 
-from pydantic import BaseModel, ConfigDict, Field
-from pydantic.alias_generators import to_camel
+from pydantic import Field
 
 from coord.integrations.chat.conversation import ChatError, Decision
 from coord.integrations.chat.parts import Exchange, Part
+from coord.integrations.chat.protocols.scanning import Wire
 
 Event = dict[str, Any]
 Reason = Annotated[str, Field(max_length=1_000)]
 
 _FAILED: Final = "The assistant could not finish this answer."
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
-
-
-class Wire(BaseModel):
-    """Part of a request. Other fields are ignored."""
-
-    model_config = ConfigDict(alias_generator=to_camel, strict=True)
 
 
 class Content(Wire):
@@ -58,6 +52,8 @@ class Post(NamedTuple):
 class Protocol(ABC):
     """Writes one response."""
 
+    id_field: ClassVar[str]  # where a request names its conversation
+    request: ClassVar[type[Wire]]
     headers: ClassVar[Mapping[str, str]] = {}
     trailer: ClassVar[str] = ""
 
@@ -69,8 +65,8 @@ class Protocol(ABC):
 
     @staticmethod
     @abstractmethod
-    def parse(body: bytes) -> Post:
-        """Read a request. Raises ValidationError or ChatError."""
+    def parse(conversation: str, request: Any) -> Post:
+        """Interpret an instance of `request`. Raises ChatError."""
 
     @staticmethod
     @abstractmethod

@@ -4,19 +4,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
+
+from pydantic import Field
 
 from coord.integrations.chat.conversation import ChatError, Decision
 from coord.integrations.chat.parts import Exchange, Part, to_json
-from coord.integrations.chat.protocols.base import (
-    Content,
-    Event,
-    Post,
-    Protocol,
-    Reason,
-    Wire,
-    text_in,
-)
+from coord.integrations.chat.protocols.base import Content, Event, Post, Protocol, Reason, text_in
+from coord.integrations.chat.protocols.scanning import Last, Raw, Wire
 
 _STATES: Final = {
     "running": "input-available",
@@ -25,6 +20,7 @@ _STATES: Final = {
     "failed": "output-error",
     "denied": "output-denied",
 }
+_READ_MESSAGES: Final = 50  # more than the unfinished turns have
 _ON_SERVER: Final = {"providerExecuted": True}  # or the client would try to run the tool
 
 
@@ -39,33 +35,38 @@ class _Part(Content):
     approval: _Approval | None = None
 
 
+class _Metadata(Wire):
+    status: Any = None
+
+
 class _Message(Wire):
     id: str
     role: str
     parts: list[_Part]
-    metadata: Any = None
+    metadata: _Metadata | Raw | None = None
 
     @property
     def is_unfinished(self) -> bool:
-        return not isinstance(self.metadata, dict) or self.metadata.get("status") == "running"
+        return not isinstance(self.metadata, _Metadata) or self.metadata.status == "running"
 
 
 class _Request(Wire):
-    id: str
-    messages: list[_Message]
+    messages: Annotated[list[_Message], Last(_READ_MESSAGES)] = Field(default_factory=list)
+    message: _Message | None = None
     trigger: str = ""
 
 
 class Vercel(Protocol):
+    id_field, request = "id", _Request
     headers: ClassVar[Mapping[str, str]] = {"x-vercel-ai-ui-message-stream": "v1"}
     trailer = "data: [DONE]\n\n"
 
     @staticmethod
-    def parse(body: bytes) -> Post:
-        request = _Request.model_validate_json(body)
-        if not request.messages:
+    def parse(conversation: str, request: _Request) -> Post:
+        messages = [request.message] if request.message else request.messages
+        if not messages:
             raise ChatError(400, "The request has no message.")
-        answers = [one for one in request.messages if one.role == "assistant"]
+        answers = [one for one in messages if one.role == "assistant"]
         decisions = [
             Decision(one.approval.id, one.approval.approved is True, one.approval.reason or "")
             for answer in answers
@@ -73,12 +74,12 @@ class Vercel(Protocol):
             if one.state == "approval-responded" and one.approval is not None
         ]
         post = Post(
-            request.id,
+            conversation,
             decisions=decisions,
             is_regeneration=request.trigger == "regenerate-message",
             unfinished={one.id for one in answers if one.is_unfinished},
         )
-        for message in reversed(request.messages):
+        for message in reversed(messages):
             if message.role == "user":
                 return post._replace(message_id=message.id, text=text_in(message.parts))
         return post
