@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from importlib import metadata
 
+from coord.integrations.internals import check_internals
+
 
 class FrameworkError(ImportError):
     """An adapter's framework is not installed, or its version is not supported."""
@@ -34,10 +36,14 @@ def requires(extra: str, lowest: Mapping[str, str]) -> Iterator[None]:
             )
         installed.append(f"{name} {version}")
     try:
+        check_internals(extra)
         yield
     except FrameworkError:
         raise
     except ImportError as error:
+        if not isinstance(error, ModuleNotFoundError) or "." in (error.name or ""):
+            pins = shlex.join(f"{name}=={floor}.*" for name, floor in lowest.items())
+            install = f"upgrade coord, or return to a supported version with pip install {pins}"
         raise FrameworkError(
             f"the {extra} adapter does not work with {', '.join(installed)} ({error}): {install}"
         ) from error

@@ -47,9 +47,14 @@ def test_versions_are_compared_as_numbers(
 
 
 def test_a_changed_framework_is_reported_with_its_version() -> None:
-    wanted = r"does not work with pytest \d.*no_such_module"
+    wanted = r"does not work with pytest \d.*no_such_module.*pip install 'pytest==1\.\*'$"
     with pytest.raises(FrameworkError, match=wanted), requires("toy", {"pytest": "1"}):
         import_module("pytest.no_such_module")
+
+
+def test_a_missing_dependency_is_no_reason_to_downgrade() -> None:
+    with pytest.raises(FrameworkError, match=r"'pytest>=1'$"), requires("toy", {"pytest": "1"}):
+        import_module("no_such_package")
 
 
 @pytest.mark.parametrize("extra", ["langgraph", "a2a", "mcp", "dask"])
