@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import islice
 from typing import Any, NoReturn
@@ -25,6 +25,11 @@ def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
     for (kind, key), found in ctx._run.history.outcomes.items():
         if kind is Kind.STEP:
             yield key, found.entry.outcome
+
+
+def labels_of(ctx: BaseContext) -> Mapping[str, str]:
+    """Return the task's labels. Unlike `ctx.labels`, this leaves its result cacheable."""
+    return ctx._held.claim.labels
 
 
 def records_inputs(ctx: BaseContext) -> bool:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from hashlib import sha256
 from typing import Final
 from urllib.parse import quote, unquote
 
 from coord.client import Client, KeyValue, prefix_end
+from coord.common.threads import A2A, LANGGRAPH, SESSION, Thread
 
 _PAGE_KEYS: Final = 500
 _PLAIN: Final = re.compile(r"[\w.~:@/-]*", re.ASCII).fullmatch  # nothing to quote but slashes
@@ -34,18 +34,12 @@ def thread_prefixes(thread: str) -> list[str]:
     no framework. Raises ValueError."""
     where, _, name = thread.partition(":")
     adapter, _, prefix = where.partition("@")
-    if not name or adapter not in ("langgraph", "openai-agents", "a2a"):
+    if not name or adapter not in (LANGGRAPH, SESSION, A2A):
         raise ValueError(
             f"a thread must be langgraph:THREAD, openai-agents:SESSION or a2a:OWNER, not {thread!r}"
         )
-    if adapter == "langgraph":
-        paths = [path(kind, name) for kind in ("head", "checkpoint", "writes")]
-        paths.append(path("blob", sha256(path(name).encode()).hexdigest()[:32]))
-    elif adapter == "a2a":
-        paths = [path(kind, name) for kind in ("task", "data", "event")]
-    else:
-        paths = [quote(name, safe="") + "/", path(sha256(name.encode()).hexdigest()[:16])]
-    return [check_prefix(prefix or adapter) + one for one in paths]
+    quoted = quote(name, safe="") if adapter == SESSION else path(name)[:-1]
+    return Thread(adapter, check_prefix(prefix or adapter), quoted).prefixes()
 
 
 def names_in(key: bytes, prefix: str) -> list[str]:

@@ -18,14 +18,18 @@ class Fence(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., name: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class FencedTxnRequest(_message.Message):
-    __slots__ = ("header", "fences", "txn")
+    __slots__ = ("header", "fences", "txn", "own", "disown")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     FENCES_FIELD_NUMBER: _ClassVar[int]
     TXN_FIELD_NUMBER: _ClassVar[int]
+    OWN_FIELD_NUMBER: _ClassVar[int]
+    DISOWN_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     fences: _containers.RepeatedCompositeFieldContainer[Fence]
     txn: _rpc_pb2.TxnRequest
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., fences: _Optional[_Iterable[_Union[Fence, _Mapping]]] = ..., txn: _Optional[_Union[_rpc_pb2.TxnRequest, _Mapping]] = ...) -> None: ...
+    own: _containers.RepeatedScalarFieldContainer[str]
+    disown: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., fences: _Optional[_Iterable[_Union[Fence, _Mapping]]] = ..., txn: _Optional[_Union[_rpc_pb2.TxnRequest, _Mapping]] = ..., own: _Optional[_Iterable[str]] = ..., disown: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FencedTxnResponse(_message.Message):
     __slots__ = ("header", "txn")

@@ -24,6 +24,7 @@ SHARED = (
     "coord.common.records",
     "coord.common.task_options",
     "coord.common.textfiles",
+    "coord.common.threads",
 )
 # Longest prefix wins. A room may import itself, the shared ones, and what is listed.
 ROOMS: dict[str, tuple[str, ...]] = {
@@ -42,6 +43,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.records": (),
     "coord.common.task_options": (),
     "coord.common.textfiles": (),
+    "coord.common.threads": (),
     "coord.common.durations": (),
     "coord.common.escapes": (),
     # Certificates, tokens and passwords.

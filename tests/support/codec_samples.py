@@ -401,8 +401,15 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER,
             fences=[{"task_id": "t1", "fencing_token": 2}, {"name": "l", "fencing_token": 3}],
             txn={"success": [{"request_put": {"key": b"k", "value": b"v"}}]},
+            own=["a/"],
+            disown=["b/"],
         ),
-        FencedTxn([Fence("t1", "", 2), Fence("", "l", 3)], KvTxn([], [KvPut(b"k", b"v")], [])),
+        FencedTxn(
+            [Fence("t1", "", 2), Fence("", "l", 3)],
+            KvTxn([], [KvPut(b"k", b"v")], []),
+            ["a/"],
+            ["b/"],
+        ),
     ),
     K.CANCEL_LOCK_WAIT: (
         lock_pb2.CancelWaitRequest(header=HEADER, name="l", holder="h"),

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Annotated, Any, Final
+from urllib.parse import unquote
 
 import typer
 
@@ -22,12 +24,13 @@ from coord.client.erasure.planning import Plan, Selection
 from coord.client.transport.errors import UnimplementedError
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
+from coord.common.threads import ITEM, Thread
 from coord.integrations.keys import thread_prefixes
-from coord.pb.erasure_pb2 import NodeErasure
 
 _SHOWN: Final = 10
 _REPORT_S: Final = 5.0
 _AGAIN: Final = "the erasure is incomplete, so run the command again"
+_INCOMPLETE: Final = "incomplete"  # the node has finished, but keeps a thread that was left
 _OUTSIDE: Final = (
     "backups, the disks of removed nodes, and directories that a restore or recovery set aside",
     "logs, traces, exports, and whatever handlers have sent to other systems",
@@ -35,7 +38,8 @@ _OUTSIDE: Final = (
 _OF_PERSON: Final = (
     "copies in other runs, and in boards, mailboxes, topics and keys that you did not name",
     "cost totals that lack the selected labels, for calls that the history no longer has",
-    "names in the audit log, and the names of locks, limit keys and fairness keys",
+    "threads and sessions that no task has written to, or only one of an earlier release",
+    "names in the audit log, of locks and fairness keys, and of limit keys with their own budget",
 )
 _OF_TENANT: Final = (
     "the tenant's users, roles, tokens, quota, deployments, open sessions and their locks",
@@ -101,7 +105,8 @@ async def erase(
 
     This removes the matching runs with their descendants, history, output, cached results, blobs
     and workflow boards, and the matching agents and schedules. Running ones are cancelled first.
-    The command exits with 1 if the erasure is incomplete, and can be repeated."""
+    The threads and sessions that only these runs have written to are erased with them. The command
+    exits with 1 if the erasure is incomplete, and can be repeated."""
     given = {"runs": run, "boards": board, "mailboxes": mailbox, "topics": topic}
     prefixes = [*(prefix or ()), *[key for one in thread or () for key in thread_prefixes(one)]]
     names = {kind: found for kind, found in given.items() if found}
@@ -109,7 +114,7 @@ async def erase(
     grace_s = period_ms(grace, "--grace") / 1000
     async with cli.client() as client:
         history = await client.history.status()
-        eraser = Eraser(client._core, selection)
+        eraser = Eraser(client._core, selection, client._discovery.access.credentials.namespace)
         plan = await _first_scan(eraser)
         _require_unique_ids(eraser)
         limits = [*_unattributed(eraser), *(_OF_TENANT if everything else _OF_PERSON), *_OUTSIDE]
@@ -182,11 +187,10 @@ async def _erase(eraser: Eraser, grace_s: float, *, wait: bool) -> dict[str, str
     except asyncio.CancelledError:
         note(f"interrupted; {_AGAIN}")
         raise
-    return {one.id: _state(one, revision) for one in nodes}
-
-
-def _state(node: NodeErasure, revision: int) -> str:
-    return "wiped" if node.wiped_revision >= revision else node.problem or "down"
+    done = _INCOMPLETE if eraser.threads.left else "wiped"
+    return {
+        one.id: done if one.wiped_revision >= revision else one.problem or "down" for one in nodes
+    }
 
 
 @contextmanager
@@ -225,6 +229,22 @@ def _unattributed(eraser: Eraser) -> Iterator[str]:
             f"{_counted(len(queues), kind)} whose runs are no longer known, until they expire "
             f"(queues: {_some(queues)})"
         )
+    if orphans := [one.name for one in eraser.threads.orphans]:
+        yield f"LangGraph threads of runs that are no longer known: {_some(orphans)}"
+    if "threads" in eraser.unsupported:
+        yield "all threads and sessions that you did not name: upgrade the nodes to find them"
+    if "limit_keys" in eraser.unsupported:
+        yield "the names of limit keys"
+
+
+def _option_for(thread: Thread) -> str:
+    """Return the option that erases a thread. Its name comes from users, so it is quoted."""
+    where = thread.adapter + ("" if thread.root == f"{thread.adapter}/" else f"@{thread.root}")
+    name = f"{where}:{unquote(thread.name)}"
+    if thread.adapter != ITEM and name.isprintable() and ":" not in where:
+        return f"--thread {shlex.quote(name)}"
+    prefixes = [ascii(one)[1:-1] if not one.isprintable() else one for one in thread.prefixes()]
+    return " ".join(f"--prefix {shlex.quote(one)}" for one in prefixes)
 
 
 def _report(
@@ -240,6 +260,8 @@ def _report(
         limits = [f"inputs and results in parents outside the selection: {parents}", *limits]
     if eraser.blocked:
         limits = [f"runs that a running parent still needs: {_some(eraser.blocked)}", *limits]
+    left = dict(sorted((_option_for(one), why) for one, why in eraser.threads.left.items()))
+    limits = [*[f"{option}: {why}" for option, why in list(left.items())[:_SHOWN]], *limits]
     if cli.out.is_json:
         cli.out.json(
             {
@@ -248,6 +270,7 @@ def _report(
                 "nodes": nodes or {},
                 "running_parents": sorted(eraser.blocked),
                 "other_parents": sorted(eraser.enclosing),
+                "threads_left": list(left),
                 "not_reached": limits,
             }
         )
@@ -270,8 +293,13 @@ def _conclude(eraser: Eraser, nodes: Mapping[str, str]) -> None:
         if state == "down"
         else f"node {node_id} {state}"
         for node_id, state in nodes.items()
-        if state != "wiped"
+        if state not in ("wiped", _INCOMPLETE)
     ]
+    if left := eraser.threads.left:
+        problems.append(
+            f"{counted(len(left), 'thread')} may hold both the selected data and other people's: "
+            f"check, and add {_some(map(_option_for, left))} to erase all of it"
+        )
     if eraser.blocked:
         problems.append(
             f"running parents still need selected runs ({_some(eraser.blocked)}): let them finish, "

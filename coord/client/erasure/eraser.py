@@ -7,20 +7,22 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
 from coord.client.context import ClientContext
 from coord.client.erasure.planning import (
     ATTACHED,
+    BY_PREFIX,
     CONTAINERS,
-    COSTS,
+    NEWER,
     RUNS,
     SOURCES,
     Plan,
     Planner,
     Selection,
 )
+from coord.client.erasure.threads import ThreadSearch
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
@@ -54,43 +56,62 @@ class IncompleteError(Exception):
 
 
 class Eraser:
-    """`show` gets what is being done, how much of it is done, and the total if that is known."""
+    """`show` gets what is being done, how much of it is done, and the total if that is known.
+    `namespace` is that of the client."""
 
-    def __init__(self, core: ClientContext, selection: Selection) -> None:
+    def __init__(self, core: ClientContext, selection: Selection, namespace: str = "") -> None:
         self._core = core
         self._selection = selection
         self._scanned = 0  # the revision up to which the history is known
+        self._revision = self._seen = 0  # where this scan began, and how many records it has read
         self._patience_s = 0.0
         self.planner = Planner(selection)
+        self.threads = ThreadSearch(core, selection, namespace)
         self.show: Callable[[int, str, int | None], None] = lambda done, text, total: None
         self.removed: dict[str, set[str]] = defaultdict(set)
         self.blocked: set[str] = set()
         self.enclosing: set[str] = set()
+        self.unsupported: set[str] = set()  # the kinds that the cluster is too old for
         self.aborted = False
 
     async def scan(self) -> Plan:
         """Return what there is to erase now."""
-        selection, revision, seen = self._selection, 0, 0
+        selection, self._revision, self._seen = self._selection, 0, 0
         for kind in (*SOURCES, *ATTACHED, *CONTAINERS, *RUNS):
-            request = pb.FindErasableRequest(
-                kind=kind,
-                labels=selection.labels,
-                prefixes=selection.prefixes,
-                after_revision=self._scanned,
-            )
-            while True:
-                page = await self._find(request)
-                revision, seen = revision or page.header.revision, seen + len(page.records)
-                self.show(0, f"searching: {seen:,} records", None)
-                for record in page.records:
-                    self.planner.add(kind, record)
-                request.cursor = page.cursor
-                if not page.cursor:
-                    break
-        self._scanned, self._patience_s, plan = revision, _PATIENCE_S, self.planner.plan()
+            async for record in self._records(kind, selection.prefixes):
+                self.planner.add(kind, record)
+        plan = self.planner.plan()
+        await self._add_threads(plan)
+        self._scanned, self._patience_s = self._revision, _PATIENCE_S
         self.blocked = plan.blocked
         self.enclosing |= plan.enclosing
         return plan
+
+    async def _add_threads(self, plan: Plan) -> None:
+        """Add the keys and blobs of the threads that belong to the selected runs."""
+        found = [one async for one in self._records("threads", ())]
+        prefixes = await self.threads.prefixes(found, plan, self.planner.seen)
+        for start in range(0, len(prefixes), _BATCH):
+            for kind in BY_PREFIX:
+                async for record in self._records(kind, prefixes[start : start + _BATCH]):
+                    if record.matches:
+                        plan.records.setdefault(kind, []).append(record)
+
+    async def _records(self, kind: str, prefixes: Sequence[str]) -> AsyncIterator[pb.Erasable]:
+        labels, after = self._selection.labels, self._scanned
+        request = pb.FindErasableRequest(
+            kind=kind, labels=labels, prefixes=prefixes, after_revision=after
+        )
+        while True:
+            page = await self._find(request)
+            self._revision = self._revision or page.header.revision
+            self._seen += len(page.records)
+            self.show(0, f"searching: {self._seen:,} records", None)
+            for record in page.records:
+                yield record
+            request.cursor = page.cursor
+            if not page.cursor:
+                return
 
     async def erase(self, cleanup_s: float) -> int:
         """Remove records until a scan finds none, and order the wipe. Return its revision.
@@ -181,9 +202,10 @@ class Eraser:
         try:
             return await self._retried(lambda: self._core.read(FIND_ERASABLE, request, None))
         except InvalidArgumentError as error:
-            if request.kind in COSTS and error.metadata.get("field") == "kind":
-                return pb.FindErasableResponse()  # the node's release keeps no cost totals
-            raise
+            if request.kind not in (*NEWER, "threads") or error.metadata.get("field") != "kind":
+                raise
+        self.unsupported.add(request.kind)
+        return pb.FindErasableResponse()
 
     async def _write(self, step: str, kind: str, keys: Sequence[str]) -> pb.EraseResponse:
         labels, everything = self._selection.labels, self._selection.everything

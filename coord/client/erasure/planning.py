@@ -18,8 +18,10 @@ ATTACHED: Final = (
     *("group_members", "requests", "cached_replies", "boards", "blobs", "uploads", "key_prefixes"),
 )
 RUNS: Final = ("history", "workflows", "tasks")
-COSTS: Final = ("cost_totals", "cost_labels")
-CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs", *COSTS)
+BY_PREFIX: Final = ("cached_replies", "blobs", "key_prefixes")
+NEWER: Final = ("cost_totals", "cost_labels", "limit_keys")
+"""A cluster below feature level 10 rejects these kinds."""
+CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs", *NEWER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +37,14 @@ class Selection:
 @dataclass(slots=True)
 class Plan:
     """`runs` is sorted, parents first. `blocked` and `enclosing` name runs outside the selection:
-    running ones that still need selected runs, and others that may hold copies of their data."""
+    running ones that still need selected runs, and others that may hold copies of their data.
+    `spared` has the serials of those selected runs."""
 
     runs: list[Erasable] = field(default_factory=list)
     records: dict[str, list[Erasable]] = field(default_factory=dict)
     blocked: set[str] = field(default_factory=set)
     enclosing: set[str] = field(default_factory=set)
+    spared: set[int] = field(default_factory=set)
 
     def keys(self) -> dict[str, set[str]]:
         """Return the keys of each kind that has any."""
@@ -68,6 +72,7 @@ class Planner:
         self._unresolved = set(selection.names.get("runs", ()))
         self._mailboxes = set(selection.names.get("mailboxes", ()))
         self._unknown: dict[int, list[tuple[str, str]]] = defaultdict(list)  # by source
+        self.seen: set[int] = set()  # the serials of all runs, selected or not
         self.missing = {(kind, one) for kind, names in selection.names.items() for one in names}
 
     def add(self, kind: str, record: Erasable) -> None:
@@ -75,6 +80,7 @@ class Planner:
         selection = self._selection
         if kind in RUNS:
             is_named = self._resolve(record)
+            self.seen.add(record.serial)
         else:
             is_named = record.name in selection.names.get(kind, ())
             self.missing.discard((kind, record.name))
@@ -113,7 +119,8 @@ class Planner:
 
     def plan(self) -> Plan:
         """End a scan. A run is younger than those that it descends from, so one pass suffices."""
-        plan, spared = Plan(), set[int]()
+        plan = Plan()
+        spared = plan.spared
         self._unresolved.clear()
         for serial, run in sorted(self._runs.items()):
             if not self._covers(run):

@@ -57,3 +57,18 @@ async def fenced_txn(
         return pb.FencedTxnRequest(header=header, fences=messages, txn=txn)
 
     return (await core.write(FENCED_TXN, build, timeout_ms)).txn
+
+
+async def set_owned(
+    core: ClientContext, fence: Fence, prefixes: Sequence[str], *, owned: bool
+) -> None:
+    """Set whether the keys and named blobs with these prefixes are deleted when the fence's task is
+    purged. A cluster below feature level 10 ignores this."""
+
+    def build(header: common_pb2.RequestHeader) -> pb.FencedTxnRequest:
+        lease = pb.Fence(task_id=fence.task_id, fencing_token=fence.fencing_token)
+        request = pb.FencedTxnRequest(header=header, fences=[lease])
+        (request.own if owned else request.disown).extend(prefixes)
+        return request
+
+    await core.write(FENCED_TXN, build, None)

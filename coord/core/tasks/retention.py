@@ -266,6 +266,7 @@ def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task
     tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
+    tables.prefixes.task_purged(serial)
     return task
 
 

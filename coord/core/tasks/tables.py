@@ -25,6 +25,7 @@ from coord.core.tasks.flows import Flows
 from coord.core.tasks.input_sizes import InputSizes
 from coord.core.tasks.mail import Mail
 from coord.core.tasks.overlap import Schedules
+from coord.core.tasks.prefixes import OwnedPrefixes
 from coord.core.tasks.queues.records import (
     NamespaceQuota,
     NamespaceUse,
@@ -77,6 +78,7 @@ class TaskTables:
         "mail",
         "namespace_quotas",
         "other_bytes",
+        "prefixes",
         "queues",
         "recorder",
         "redrives",
@@ -129,6 +131,7 @@ class TaskTables:
         self.blobs = BlobStore()  # and `coord.core.attachments` these
         self.extensions = Extensions()  # and `coord.core.extensions` these
         self.cache = ResultCache()  # and `coord.core.cache` these
+        self.prefixes = OwnedPrefixes()  # and `coord.core.fences` this one
         self.recorder: Recorder | None = None  # set by a node, and not part of the state
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace

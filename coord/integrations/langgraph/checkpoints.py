@@ -110,6 +110,8 @@ class Checkpoints:
 
     async def get(self, address: Address) -> Any:
         """Return a checkpoint's tuple, or None if there is no such checkpoint."""
+        if not address.namespace:  # every call of a graph starts here, and may find a new thread
+            self.storage.noted.pop(address.thread, None)
         for _ in range(_READ_TRIES):  # retention may delete the head as soon as it has a successor
             head = await self._kv.get(self.storage.key("head", *address[:2]))
             if head is None:

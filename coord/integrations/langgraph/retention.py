@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from langgraph.checkpoint.base.id import UUID
 
 from coord.client import Compare, Delete, InvalidArgumentError, KeyValue, Put, prefix_end
+from coord.common.threads import UNKNOWN, writers_in
 from coord.integrations.keys import names_in, scan
 from coord.integrations.langgraph.checkpoints import ThreadConflictError
 from coord.integrations.langgraph.storage import (
@@ -193,7 +194,8 @@ async def _sweep(
 
 async def delete_thread(storage: Storage, thread: str, only_if: Sequence[Compare] = ()) -> bool:
     """Delete a thread, atomically if it fits in one request. Return False if `only_if` is false."""
-    prefixes = [storage.key(kind, thread) for kind in _KINDS]
+    prefixes = [storage.key(kind, thread) for kind in (*_KINDS, "writers")]
+    storage.noted.pop(thread, None)
     try:
         result = await storage.commit(only_if, [Delete(one, prefix_end(one)) for one in prefixes])
     except InvalidArgumentError as error:
@@ -268,7 +270,14 @@ async def copy_thread(storage: Storage, source: str, target: str) -> None:
             raise ThreadConflictError(
                 f"cannot copy to thread {target!r}, which exists: delete it, or use another ID"
             )
-        if "" in existing.heads or await _copy(storage, state, target):
+        if "" in existing.heads or not state.records:
+            return
+        record = await storage.client.kv.get(storage.key("writers", source))
+        if record is not None:
+            await storage.note_writer(target, writers_in(record.value) or UNKNOWN)
+        elif storage.fence is not None:
+            await storage.note_writer(target, UNKNOWN)
+        if await _copy(storage, state, target):
             return
 
 

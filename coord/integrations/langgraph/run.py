@@ -79,7 +79,7 @@ async def run_graph(
 
     The input is applied once. After a crash or a failed attempt, the graph continues from its last
     checkpoint. A graph without a checkpointer gets a `CoordSaver`. The thread is `thread_id`, or
-    that of `config`, or else a new one that is deleted when the graph ends.
+    that of `config`, or else a new one that is deleted when the graph ends, or with the task.
 
     An `interrupt` suspends the task until it gets a signal, whose value is the answer. The signal
     is named `signal`, or after the interrupt's ID. WaitTimeoutError is raised after `timeout_ms`.
@@ -114,7 +114,7 @@ async def run_graph(
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
     if records_inputs(ctx):
         config = merge_configs(config, {"callbacks": [PromptRecorder(ctx)]})
-    run = _Run(ctx, graph, input, config, context, stream, run_id, start, code)
+    run = _Run(ctx, graph, input, config, context, stream, run_id, start, code, named is None)
     may_park_later(ctx, run.why_undecided)
     answers: dict[str, Any] = {}
     while True:
@@ -125,6 +125,7 @@ async def run_graph(
         if not turn["interrupts"]:
             if named is None and not is_offline(ctx):
                 await saver.adelete_thread(thread)
+                await saver._set_owned(thread, owned=False)
             form, data = turn["output"]
             serde = DeclaredSerializer(graph) if is_from_file(ctx) else saver.serde
             return serde.loads_typed((form, base64.b64decode(data)))
@@ -168,6 +169,7 @@ class _Run:
     id: str
     start: str
     code: Fingerprint
+    owns_thread: bool
     turns: int = 0
     asking_code: Fingerprint | None = None  # that of the last turn; release 0.3.0 recorded none
     questions: dict[str, Any] = field(default_factory=dict)  # as last shown, by interrupt ID
@@ -180,6 +182,8 @@ class _Run:
         return {"answers": answers} if self.turns else {"input": self.input}
 
     async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
+        if self.owns_thread:
+            await self.graph.checkpointer._set_owned(self.thread, owned=True)
         with rate_limits():
             if not await self._has_begun():
                 output, interrupts = await self._invoke(self.input)

@@ -20,6 +20,7 @@ from langgraph.checkpoint.base import BaseCheckpointSaver
 
 from coord.client import Client, CoordError, Fence
 from coord.client.durations import Duration, to_ms
+from coord.client.primitives.fences import set_owned
 from coord.integrations.connection import AnyClient, Connection, Work
 from coord.integrations.keys import check_prefix
 from coord.integrations.langgraph import retention
@@ -27,7 +28,8 @@ from coord.integrations.langgraph.batching import Batcher
 from coord.integrations.langgraph.checkpoints import Address, Checkpoints, Config, Known
 from coord.integrations.langgraph.retention import Retention
 from coord.integrations.langgraph.serializer import SafeSerializer
-from coord.integrations.langgraph.storage import Storage
+from coord.integrations.langgraph.storage import Storage, prefixes_of
+from coord.integrations.writers import Writer
 
 _T = TypeVar("_T")
 _K = TypeVar("_K")
@@ -81,6 +83,7 @@ class CoordSaver(BaseCheckpointSaver):
         self._recent: _Recent[tuple[str, str], Known] = _Recent()
         self._new_bytes: _Recent[str, int] = _Recent()  # by thread, since its last trim
         self._bases: _Recent[str, bytes] = _Recent(_RECENT_BLOBS)
+        self._noted: _Recent[str, str] = _Recent()
         self._batcher = Batcher()
 
     def get_tuple(self, config: Config) -> Any:
@@ -181,6 +184,15 @@ class CoordSaver(BaseCheckpointSaver):
             return f"{int(current.partition('.')[0]) + 1:032}"
         return (current or 0) + 1
 
+    async def _set_owned(self, thread: str, *, owned: bool) -> None:
+        """Set whether the cluster deletes a thread when it purges the running task."""
+
+        async def work(client: Client, fence: Fence | None) -> None:
+            assert fence is not None
+            await set_owned(client._core, fence, prefixes_of(self._prefix, thread), owned=owned)
+
+        await self._connection.run(work)
+
     async def _put(
         self,
         checkpoints: Checkpoints,
@@ -213,8 +225,10 @@ class CoordSaver(BaseCheckpointSaver):
         return self._connection.run_blocking(self._work(operation, args))
 
     def _work(self, operation: Callable[..., Awaitable[_T]], args: Sequence[Any]) -> Work[_T]:
+        writer = Writer.current()
+
         def work(client: Client, fence: Fence | None) -> Awaitable[_T]:
-            storage = Storage(client, fence, self._prefix, self._bases)
+            storage = Storage(client, fence, self._prefix, self._bases, writer, self._noted)
             return operation(Checkpoints(storage, self.serde, self._recent, self._batcher), *args)
 
         return work

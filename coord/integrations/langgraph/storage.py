@@ -3,6 +3,7 @@
     head/THREAD/NAMESPACE/                   the ID of the latest checkpoint
     checkpoint/THREAD/NAMESPACE/ID/          a Record
     writes/THREAD/NAMESPACE/ID/TASK/         the pending writes of one task, as one Value
+    writers/THREAD/                          which runs have written to it, for `coord erase`
     swept                                    written before unreferenced blobs are deleted
     blob/DIGEST/RANDOM                       a blob with a large value of the thread
 
@@ -12,7 +13,6 @@ once a transaction refers to it. That is how the task's fence covers blobs too."
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import uuid
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
@@ -32,7 +32,9 @@ from coord.client import (
     Put,
     TxnResult,
 )
+from coord.common.threads import LANGGRAPH, Thread, Writers
 from coord.integrations.keys import path
+from coord.integrations.writers import Writer
 
 INLINE_BYTES: Final = 4_096
 _COMPRESSED_SIZES: Final = range(512, 65_536)  # larger values become blobs either way
@@ -89,18 +91,32 @@ def batches(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
         yield items[start : start + BATCH_KEYS]
 
 
+def prefixes_of(prefix: str, thread: str) -> list[str]:
+    """Return the prefix of a thread's blobs, followed by those of its keys."""
+    return Thread(LANGGRAPH, prefix, path(thread)[:-1]).prefixes()
+
+
 def _dictionary(base: bytes) -> zstandard.ZstdCompressionDict:
     return zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
 
 
 class Storage:
     """The keys and blobs of a saver, for the duration of one of its calls. `bases` has the
-    contents of recent blobs, by name."""
+    contents of recent blobs, by name. `noted` has the task that this process has last recorded as
+    the writer of each thread."""
 
     def __init__(
-        self, client: Client, fence: Fence | None, prefix: str, bases: dict[str, bytes]
+        self,
+        client: Client,
+        fence: Fence | None,
+        prefix: str,
+        bases: dict[str, bytes],
+        writer: Writer,
+        noted: dict[str, str],
     ) -> None:
         self._bases = bases
+        self._writer = writer
+        self.noted = noted
         self.client = client
         self.fence = fence
         self.prefix = prefix
@@ -112,8 +128,14 @@ class Storage:
         return self.prefix + path(kind, *names)
 
     def blob_prefix(self, thread: str) -> str:
-        digest = hashlib.sha256(path(thread).encode()).hexdigest()  # blob names are short
-        return self.key("blob", digest[:32])
+        return prefixes_of(self.prefix, thread)[0]
+
+    async def note_writer(self, thread: str, start: Writers | None = None) -> None:
+        """Record the caller as a writer of a thread: see `Writer.note`."""
+        if start is not None or self.noted.get(thread) != self._writer.task_id:
+            key, data = self.key("writers", thread), self.key("checkpoint", thread)
+            await self._writer.note(self.client, self.fence, key, data, start)
+            self.noted[thread] = self._writer.task_id
 
     async def pack(
         self, thread: str, serialized: tuple[str, bytes], old: Value | None = None
@@ -121,6 +143,7 @@ class Storage:
         """Return a value for the next `commit`, and upload it if it is large. It may share the blob
         of `old`, so the commit must check that a key still refers to that."""
         form, data = serialized[0], bytes(serialized[1])
+        await self.note_writer(thread)
         self.packed_bytes += len(data)
         short = data
         has_outgrown = old is not None and old.blob and len(data) >= old.size

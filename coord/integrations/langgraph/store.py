@@ -14,8 +14,10 @@ from langgraph.store.base import BaseStore, GetOp, Item, PutOp, SearchItem, Sear
 from langgraph.store.base.embed import ensure_embeddings, get_text_at_path
 
 from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError, Put
+from coord.common.threads import Writers, writers_in
 from coord.integrations.connection import AnyClient, Connection
 from coord.integrations.keys import check_prefix, names_in, path, scan
+from coord.integrations.writers import Writer
 
 Vectors = list[list[float]]
 
@@ -52,18 +54,18 @@ class CoordStore(BaseStore):
         self._fields = (index or {}).get("fields") or ["$"]
 
     def batch(self, ops: Iterable[Any]) -> list[Any]:
-        results = []
+        results, writer = [], Writer.current()
         for op in ops:
             vectors: Any = []
             if texts := self._texts(op):
                 model: Any = self._embeddings
                 is_query = isinstance(op, SearchOp)
                 vectors = [model.embed_query(*texts)] if is_query else model.embed_documents(texts)
-            results.append(self._connection.run_blocking(partial(self._apply, op, vectors)))
+            results.append(self._connection.run_blocking(partial(self._apply, op, vectors, writer)))
         return results
 
     async def abatch(self, ops: Iterable[Any]) -> list[Any]:
-        results = []
+        results, writer = [], Writer.current()
         for op in ops:
             vectors: Any = []
             if texts := self._texts(op):
@@ -72,7 +74,7 @@ class CoordStore(BaseStore):
                     vectors = [await model.aembed_query(*texts)]
                 else:
                     vectors = await model.aembed_documents(texts)
-            results.append(await self._connection.run(partial(self._apply, op, vectors)))
+            results.append(await self._connection.run(partial(self._apply, op, vectors, writer)))
         return results
 
     def _texts(self, op: Any) -> list[str]:
@@ -86,19 +88,23 @@ class CoordStore(BaseStore):
         fields = self._fields if op.index is None else op.index
         return [text for field in fields for text in get_text_at_path(dict(op.value), field)]
 
-    async def _apply(self, op: Any, vectors: Any, client: Client, fence: Fence | None) -> Any:
+    async def _apply(
+        self, op: Any, vectors: Any, writer: Writer, client: Client, fence: Fence | None
+    ) -> Any:
         if isinstance(op, GetOp):
             entry = await client.kv.get(self._prefix + path(*op.namespace, op.key))
             if entry is not None and op.refresh_ttl:
                 await _refresh(client, entry)
             return entry and Item(**self._fields_of(entry, json.loads(entry.value)))
         if isinstance(op, PutOp):
-            return await self._put(op, [_unit(vector) for vector in vectors], client, fence)
+            return await self._put(op, [_unit(vector) for vector in vectors], writer, client, fence)
         if isinstance(op, SearchOp):
             return await self._search(op, _unit(vectors[0]) if len(vectors) else None, client)
         return await self._namespaces(op, client)
 
-    async def _put(self, op: Any, vectors: Vectors, client: Client, fence: Fence | None) -> None:
+    async def _put(
+        self, op: Any, vectors: Vectors, writer: Writer, client: Client, fence: Fence | None
+    ) -> None:
         key, now = self._prefix + path(*op.namespace, op.key), datetime.now(UTC).isoformat()
         value = None if op.value is None else dict(op.value)
         try:
@@ -112,7 +118,13 @@ class CoordStore(BaseStore):
             old = await client.kv.get(key)
             created = now if old is None else json.loads(old.value)["created_at"]
             item = {"value": value, "created_at": created, "updated_at": now, "vectors": vectors}
-            change = Delete(key) if value is None else Put(key, json.dumps(item), lease)
+            known = None if old is None else writers_in(old.value)
+            if known is None and not writer.task_id:
+                data = json.dumps(item).encode()
+            else:
+                known = known or Writers(has_unknown=old is not None)
+                data = writer.added_to(known, client).encode(**item)
+            change = Delete(key) if value is None else Put(key, data, lease)
             is_unchanged = Compare.mod_revision(key, "=", old.mod_revision if old else 0)
             if (await client.kv.txn([is_unchanged], [change], fence=fence)).succeeded:
                 break

@@ -2,6 +2,7 @@
 
     openai-agents/SESSION/items/NUMBER   the items of one `add_items`, as a JSON array
     openai-agents/SESSION/done/WRITE     marks a write of a durable run, and holds its result
+    openai-agents/SESSION/coord_writers  which runs have added items, for `coord erase`
 
 Numbers count down, because reading the first keys of a range is cheap and reading the last is not.
 A write and its mark are one transaction, so a step that runs again does not write again. An array
@@ -21,10 +22,12 @@ from agents.memory.session_settings import resolve_session_limit
 
 from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError, Put, prefix_end
 from coord.client.sync import Client as BlockingClient
+from coord.common.threads import WRITERS
 from coord.integrations.agent_steps import digest
 from coord.integrations.connection import Connection
 from coord.integrations.keys import check_prefix
 from coord.integrations.openai_agents.run import current_run
+from coord.integrations.writers import Writer
 
 _MAX_INLINE_BYTES: Final = 262_144
 _MAX_ID_BYTES: Final = 512
@@ -62,7 +65,8 @@ class CoordSession:
     async def add_items(self, items: list[Any]) -> None:
         """Append items atomically."""
         if items:
-            await self._perform("add", lambda history: history.append(items))
+            writer = Writer.current()
+            await self._perform("add", lambda history: history.append(items, writer))
 
     async def pop_item(self) -> Any:
         """Remove and return the latest item, or None if there is none."""
@@ -108,7 +112,8 @@ class _History:
                 items = [item for batch in batches for item in batch or ()]
                 return items if limit is None else items[-limit:]
 
-    async def append(self, items: list[Any]) -> None:
+    async def append(self, items: list[Any], writer: Writer) -> None:
+        await writer.note(self._client, self._fence, self._root + WRITERS, self._items)
         value = await self._store(items)
         while True:
             last = await self._last(keys_only=True)

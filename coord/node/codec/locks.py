@@ -106,7 +106,7 @@ def _lock_refreshed(command: RefreshLock, reply: Done, lookup: Lookup) -> Messag
 
 def _fenced_txn(m: fence_pb2.FencedTxnRequest) -> FencedTxn:
     fences = [Fence(one.task_id, one.name, one.fencing_token) for one in m.fences]
-    return FencedTxn(fences, kv.txn_of(m.txn))
+    return FencedTxn(fences, kv.txn_of(m.txn), list(m.own), list(m.disown))
 
 
 def _fenced_reply(command: FencedTxn, reply: KvTxnReply, lookup: Lookup) -> Message:

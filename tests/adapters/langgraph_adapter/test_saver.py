@@ -115,7 +115,8 @@ async def test_a_step_is_one_request(
         method = getattr(kv, name)
         monkeypatch.setattr(kv, name, lambda *a, m=method, **k: requests.append(m) or m(*a, **k))
     await chain(saver, *[says("a")] * 12).ainvoke({"log": []}, THREAD, durability="sync")
-    assert len(requests) == 12 + 3  # a read, the input, and the step that applies it
+    # A read, the input, the step that applies it, and two reads of the record of writers.
+    assert len(requests) == 12 + 3 + 2
     writes = [one.pending_writes async for one in saver.alist(THREAD)]
     assert [bool(one) for one in writes] == [False] + [True] * 13
 

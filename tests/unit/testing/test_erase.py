@@ -13,7 +13,7 @@ import pytest
 
 from agentnode import Agent
 from coord.cli.exits import CommandError
-from coord.client import Client, Parent, TaskSpec, TaskState
+from coord.client import Client, LimitBudget, Parent, TaskSpec, TaskState
 from coord.client.erasure import eraser
 from coord.core.base.build import COMPILED
 from coord.core.boards.history import BoardsWithHistory
@@ -343,3 +343,20 @@ async def test_what_workers_have_declared(
     assert rows_with(cluster, "secret") == []
     tables = {row[0] for row in rows_with(cluster, "remind")}
     assert ("type_catalogs" in tables) != selection.everything
+
+
+async def test_a_limit_forgets_the_erased_key(cluster: LocalCluster) -> None:
+    client = cluster.client
+    for name in "a", "b":
+        await client.limits.set(name, budget=LimitBudget(100), by="user")
+    for who in ANN, BOB, ANN:
+        await client.tasks.submit("q", b"", labels=who, limits={"a": 1, "b": 1})
+        (task,) = await client.tasks.claim(["q"])
+    await client.tasks.submit("q", b"", labels=ANN, limits={"a": 1})
+    await client.tasks.complete(task, charges={"a": 100, "b": 5})
+    await erase(cluster, "--label user=annika --label team=red")
+    assert [one.key for one in await client.limits.keys("a")] == ["annika", "bobby"]
+    await erase(cluster)
+    for name in "a", "b":
+        assert [one.key for one in await client.limits.keys(name)] == ["bobby"]
+    assert rows_with(cluster, "annika") == []

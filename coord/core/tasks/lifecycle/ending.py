@@ -151,6 +151,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
+    tables.prefixes.task_purged(serial)
     if task.state is not COMPLETED:
         tables.family.visit_children(JobKind.RELEASE, serial)
         tables.mail.hooks.purged(serial)

@@ -24,6 +24,7 @@ from coord.node.history.terms import Filter
 from coord.node.rpc.call import Call, Method, Route, read_method
 from coord.node.rpc.needs import reads
 from coord.node.rpc.services.context import Backend, checked
+from coord.node.rpc.services.history.threads import THREADS, threads_page
 from coord.node.runtime import errors
 from coord.pb import erasure_pb2 as pb
 from coord.replication.port import DiskFault, Member
@@ -50,6 +51,9 @@ class ErasureService:
     async def find(self, call: Call) -> bytes:
         """Return a page of the records of one kind."""
         request, backend = call.parse(pb.FindErasableRequest), self._backend
+        if request.kind == THREADS:
+            state = await backend.read(call, answer_bytes=_PAGE_BYTES)
+            return backend.show(threads_page(state.kv, request.cursor))
         wanted = _wanted_in(request, call.namespace)
         after = key_parts(request.cursor, SHAPES[request.kind]) if request.cursor else None
         if request.cursor and after is None:
@@ -57,6 +61,7 @@ class ErasureService:
         state = await backend.read(call, answer_bytes=_PAGE_BYTES)
         if state.level < WIPE_LEVEL:
             raise errors.level_too_low("coord erase", state.level, WIPE_LEVEL)
+        checked(check_kind(request.kind, state.level))
         tables = state.parts["erasure"]
         if request.kind == HISTORY:
             self._require_copied_history()
