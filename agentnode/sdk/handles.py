@@ -18,6 +18,7 @@ from coord.client import (
     Task,
     TaskApproval,
     TaskState,
+    TreeEvent,
 )
 from coord.client.runs.bursts import call_latest, cancel_latest, latest, stream_latest
 from coord.client.tasks.convert import result_of
@@ -84,6 +85,15 @@ class Handle(Generic[R]):
         See `client.tasks.stream` for the events."""
         client = await self._connections.client()
         async with aclosing(stream_latest(client, self.task_id, after)) as events:
+            with slot_lent():
+                async for event in events:
+                    yield event
+
+    async def stream_tree(self, *, after: str = "") -> AsyncGenerator[TreeEvent]:
+        """Yield the output of the task and of all tasks below it, until all have finished. To
+        resume, pass the `position` of the last event as `after`. See `client.stream_tree`."""
+        client = await self._connections.client()
+        async with aclosing(client.stream_tree(self.task_id, after=after)) as events:
             with slot_lent():
                 async for event in events:
                     yield event

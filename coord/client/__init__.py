@@ -79,7 +79,14 @@ from coord.client.keys.watch import Watch, WatchEvent
 from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
 from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
 from coord.client.mailboxes.types import MailboxAgent, MailboxInfo, MailboxMessage
-from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
+from coord.client.output_types import (
+    OutputChunk,
+    OutputEnd,
+    OutputEvent,
+    OutputGap,
+    OutputReset,
+    TreeEvent,
+)
 from coord.client.primitives.barriers import BarrierPass
 from coord.client.primitives.fences import Fence
 from coord.client.schedules.types import Overlap, Schedule
@@ -363,6 +370,7 @@ __all__ = [
     "TopicInfo",
     "TopicMessage",
     "TopicSettings",
+    "TreeEvent",
     "Txn",
     "TxnResult",
     "UnauthenticatedError",

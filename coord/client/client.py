@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing
 from types import TracebackType
 from typing import Final
 
@@ -26,11 +27,13 @@ from coord.client.limits import Limits
 from coord.client.locks import Locks
 from coord.client.mailboxes.mailboxes import Mailboxes
 from coord.client.name_lists import name_list
+from coord.client.output_types import TreeEvent
 from coord.client.primitives.barriers import Barriers
 from coord.client.primitives.elections import Elections
 from coord.client.primitives.grants import Grants
 from coord.client.primitives.groups import Groups
 from coord.client.primitives.semaphores import Semaphores
+from coord.client.runs.trees import TreeReading
 from coord.client.schedules.schedules import Schedules
 from coord.client.session import SessionKeeper, SessionOptions, Writer
 from coord.client.sessions import Sessions
@@ -174,6 +177,24 @@ class Client:
         workers. Later calls open a new session. Returns a function that unregisters the callback.
         The callback runs on the event loop."""
         return self._core.keeper.on_lost(callback)
+
+    async def stream_tree(
+        self, task_id: str, *, after: str = "", timeout_ms: Duration | None = None
+    ) -> AsyncGenerator[TreeEvent]:
+        """Yield the output of a task and of all tasks below it, until all have finished.
+
+        Each task has the events of `tasks.stream`, in order, and they begin with an OutputReset.
+        To resume, pass the `position` of the last event as `after`.
+
+        Raises NotFoundError if the task does not exist, and CoordError if no node can be reached
+        for `timeout_ms`.
+        """
+        self._core.check_usable()
+        limit_ms = self._core.timeout_or_default(timeout_ms)
+        reading = TreeReading(self._core, self.tasks.stream, task_id, after, limit_ms)
+        async with aclosing(reading.events()) as events:
+            async for event in events:
+                yield event
 
     async def close(self) -> None:
         """End the session and close all connections. Calls in flight fail immediately with

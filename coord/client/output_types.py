@@ -36,3 +36,15 @@ class OutputEnd(NamedTuple):
 
 
 OutputEvent: TypeAlias = OutputChunk | OutputReset | OutputGap | OutputEnd
+
+
+class TreeEvent(NamedTuple):
+    """An event in the output of a task or one of its descendants. `type` is that task's type, and
+    `parent_task_id` is empty for the root. To resume after this event, pass `position` as `after`.
+    """
+
+    task_id: str
+    type: str
+    parent_task_id: str
+    event: OutputEvent
+    position: str

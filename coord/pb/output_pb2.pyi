@@ -147,6 +147,42 @@ class OutputPart(_message.Message):
     chunks: _containers.RepeatedCompositeFieldContainer[OutputChunk]
     def __init__(self, fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ...) -> None: ...
 
+class ListTreeRequest(_message.Message):
+    __slots__ = ("task_id", "after", "task_ids")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    after: int
+    task_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task_id: _Optional[str] = ..., after: _Optional[int] = ..., task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListTreeResponse(_message.Message):
+    __slots__ = ("header", "tasks", "more", "is_finished")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    IS_FINISHED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    tasks: _containers.RepeatedCompositeFieldContainer[TreeTask]
+    more: bool
+    is_finished: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TreeTask, _Mapping]]] = ..., more: bool = ..., is_finished: bool = ...) -> None: ...
+
+class TreeTask(_message.Message):
+    __slots__ = ("task_id", "parent_task_id", "type", "fencing_token", "is_finished")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    PARENT_TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    IS_FINISHED_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    parent_task_id: str
+    type: str
+    fencing_token: int
+    is_finished: bool
+    def __init__(self, task_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., type: _Optional[str] = ..., fencing_token: _Optional[int] = ..., is_finished: bool = ...) -> None: ...
+
 class StoredOutput(_message.Message):
     __slots__ = ("chunks", "is_last", "ids", "steps")
     CHUNKS_FIELD_NUMBER: _ClassVar[int]

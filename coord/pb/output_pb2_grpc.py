@@ -49,6 +49,11 @@ class OutputStub(object):
                 request_serializer=coord_dot_v1_dot_output__pb2.ReadOutputRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_output__pb2.ReadOutputResponse.FromString,
                 _registered_method=True)
+        self.ListTree = channel.unary_unary(
+                '/coord.v1.Output/ListTree',
+                request_serializer=coord_dot_v1_dot_output__pb2.ListTreeRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_output__pb2.ListTreeResponse.FromString,
+                _registered_method=True)
 
 
 class OutputServicer(object):
@@ -78,6 +83,15 @@ class OutputServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListTree(self, request, context):
+        """Lists the tasks of a tree: a task, its children, the tasks of its child workflows, and so on.
+        A reader of their output polls it. Tasks that the caller may not read are left out, with
+        everything below them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OutputServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -95,6 +109,11 @@ def add_OutputServicer_to_server(servicer, server):
                     servicer.Read,
                     request_deserializer=coord_dot_v1_dot_output__pb2.ReadOutputRequest.FromString,
                     response_serializer=coord_dot_v1_dot_output__pb2.ReadOutputResponse.SerializeToString,
+            ),
+            'ListTree': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTree,
+                    request_deserializer=coord_dot_v1_dot_output__pb2.ListTreeRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_output__pb2.ListTreeResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -178,6 +197,33 @@ class Output(object):
             '/coord.v1.Output/Read',
             coord_dot_v1_dot_output__pb2.ReadOutputRequest.SerializeToString,
             coord_dot_v1_dot_output__pb2.ReadOutputResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTree(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Output/ListTree',
+            coord_dot_v1_dot_output__pb2.ListTreeRequest.SerializeToString,
+            coord_dot_v1_dot_output__pb2.ListTreeResponse.FromString,
             options,
             channel_credentials,
             insecure,

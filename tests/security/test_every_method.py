@@ -84,6 +84,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     ),
     "coord.v1.Journal/Fork": ("submitter", {"task_id": "t1"}),
     "coord.v1.Journal/Resolve": ("operator", {"task_id": "t1", "note": 1}),
+    "coord.v1.Output/ListTree": ("reader", {"task_id": "t1"}),
     "coord.v1.Output/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Journal/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Journal/RetryChild": ("worker", {**TASK, "child_id": "t2"}),

@@ -298,6 +298,15 @@ async def _(face: Face, _: Cluster) -> None:
     assert events[-1].state is TaskState.COMPLETED
 
 
+@sample("stream_tree")
+async def _(face: Face, _: Cluster) -> None:
+    task = await face.claimed()
+    await face.call("tasks.complete", task)
+    stream = face.client.stream_tree(task.task_id)
+    events = await asyncio.to_thread(list, stream) if face.blocking else [x async for x in stream]
+    assert (events[-1].task_id, events[-1].event.state) == (task.task_id, TaskState.COMPLETED)
+
+
 @sample("tasks.as_completed")
 async def _(face: Face, _: Cluster) -> None:
     task = await face.claimed()

@@ -282,6 +282,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Journal/Fork", {**task, "after": 1}),
         ("Journal/Resolve", {"task_id": k.parked, "note": 1}),
         ("Output/Read", task),
+        ("Output/ListTree", task),
         ("Journal/Read", {**task, "fencing_token": k.token}),
         ("Waits/DecideApproval", {**task, "name": "n", "approve": True}),
         ("Waits/ListApprovals", task),

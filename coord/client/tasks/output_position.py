@@ -6,6 +6,7 @@ chunks show both.
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import json
 from collections.abc import Iterator
@@ -78,3 +79,14 @@ def value_of(piece: Piece) -> Any:
         if piece.format == pb.OUTPUT_FORMAT_JSON:
             return json.loads(piece.data)
     return piece.data
+
+
+def json_fields(value: Any) -> dict[str, Any]:
+    """Return the field that carries a chunk's value in a JSON object."""
+    if isinstance(value, bytes):
+        return {"value_base64": base64.b64encode(value).decode()}
+    try:
+        json.dumps(value, allow_nan=False)
+    except ValueError:  # NaN, which only Python's parser accepts
+        return {"value_text": json.dumps(value)}
+    return {"value": value}

@@ -6,7 +6,6 @@ event has the ID "end". A browser reconnects after that too, and status 204 make
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
 import re
 from collections.abc import AsyncGenerator, Callable
@@ -20,6 +19,7 @@ from starlette.responses import Response
 from coord.client import Client, WorkflowState
 from coord.client.output_types import OutputChunk, OutputEvent, OutputGap, OutputReset
 from coord.client.runs.bursts import stream_latest
+from coord.client.tasks.output_position import json_fields
 from coord.client.transport.errors import NotFoundError
 from coord.common import clock
 from coord.pb import task_pb2
@@ -86,22 +86,14 @@ async def _output(client: Client, task_id: str, after: Position) -> Events:
 
 def _output_event(event: OutputEvent) -> Event:
     if isinstance(event, OutputChunk):
-        return Event(_chunk_json(event.value), "chunk", f"{event.fencing_token}:{event.number}")
+        data = _json(json_fields(event.value))
+        return Event(data, "chunk", f"{event.fencing_token}:{event.number}")
     if isinstance(event, OutputReset):
         return Event("{}", "reset", f"{event.fencing_token}:0")
     if isinstance(event, OutputGap):
         return Event(_json({"missing": event.missing}), "gap")
     state = task_pb2.TaskState.Name(event.state.value)
     return Event(_json({"state": state, "error": event.error}), "end", END)
-
-
-def _chunk_json(value: Any) -> str:
-    if isinstance(value, bytes):
-        return _json({"value_base64": base64.b64encode(value).decode()})
-    try:
-        return _json({"value": value})
-    except ValueError:  # NaN, which only Python's parser accepts
-        return _json({"value_text": json.dumps(value)})
 
 
 async def _progress(web: Web, client: Client, workflow_id: str, after: Position) -> Events:

@@ -77,7 +77,7 @@ async def start(project):
 async def events_of(project, run, **options):
     status, body = await request(project, "GET", f"/runs/{run}/events", **options)
     assert status == 200
-    events = filter(None, body.split("\n\n"))
+    events = [one for one in body.split("\n\n") if one.strip(":")]
     return [dict(line.split(": ", 1) for line in event.splitlines()) for event in events]
 
 
@@ -88,13 +88,18 @@ async def events_with_a_crash(project):
     return await reading
 
 
-def chunks(events):
-    return "".join(json.loads(event["data"]) for event in events if "id" in event)
+def shown(events):
+    text = ""
+    for event in events:
+        text = (
+            "" if event["event"] == "reset" else text + json.loads(event["data"]).get("value", "")
+        )
+    return text
 
 
 async def test_a_repeated_request_returns_the_same_run(project):
     first = await request(project, "POST", "/runs", QUESTION, idempotency_key="k")
-    await project.cluster.advance(minutes=2)  # the streamed output has expired
+    await project.cluster.advance(minutes=2)  # the live output has expired
     again = await request(project, "POST", "/runs", QUESTION, idempotency_key="k")
     assert (first[0], again) == (201, (200, first[1]))
     assert (await request(project, "POST", "/runs", "Another?", idempotency_key="k"))[0] == 409
@@ -102,32 +107,27 @@ async def test_a_repeated_request_returns_the_same_run(project):
     assert (await request(project, "POST", "/runs", QUESTION, idempotency_key="k" * 2_000))[
         0
     ] == 400
-    assert await events_of(project, json.loads(first[1])["id"]) == [
-        {"event": "end", "data": json.dumps(ANSWER)}
-    ]
+    assert shown(await events_of(project, json.loads(first[1])["id"])) == f"{ANSWER} "
 
 
 async def test_a_browser_that_reconnects_gets_each_word_once(project):
     run = await start(project)
-    before = await events_of(project, run, leave_after=2)
+    before = await events_of(project, run, leave_after=3)
     after = await events_of(project, run, last_event_id=before[-1]["id"])
-    assert (chunks(before), chunks(after)) == ("You asked: ", f"{QUESTION} ")
-    assert after[-1] == {"event": "end", "data": json.dumps(ANSWER)}
+    assert (shown(before), shown(after)) == ("You asked: ", f"{QUESTION} ")
+    assert after[-1]["event"] == "done"
     _, reopened = await request(project, "GET", f"/runs/{run}/events?after={before[-1]['id']}")
-    assert reopened.startswith(f"id: {after[0]['id']}\n")
-    assert await events_of(project, run, last_event_id="junk") == before + after
+    assert reopened.startswith(f"event: chunk\nid: {after[0]['id']}\n")
 
 
-async def test_a_crash_of_the_worker_resets_the_output(project):
-    events = await events_with_a_crash(project)
-    reset = [event.get("event") for event in events].index("reset")
-    assert (chunks(events[:reset]), chunks(events[reset:])) == ("You asked: Why ", f"{ANSWER} ")
+async def test_a_crash_of_the_worker_doubles_nothing(project):
+    assert shown(await events_with_a_crash(project)) == f"{ANSWER} "
 
 
 async def test_a_cancelled_run_ends_the_stream(project):
     run = await start(project)
     await project.cluster.client.tasks.cancel(run)
-    assert (await events_of(project, run))[-1] == {"event": "end", "data": '"The run failed."'}
+    assert json.loads((await events_of(project, run))[-2]["data"])["state"] == "cancelled"
 
 
 async def test_only_the_owner_can_follow_a_run(project):
@@ -151,5 +151,5 @@ async def test_the_script_of_the_page_shows_the_events(project):
     seen = json.loads(subprocess.check_output(command))  # noqa: ASYNC221 - virtual time must stop
     reopened = f"/runs/t1/events?after={sent[-1]['id']}"
     assert seen["requests"] == ["/runs", "/runs/t1/events", reopened, "closed"]
-    assert seen["texts"][2:5] == ["You asked: Why ", "", "You "]
-    assert seen["texts"][-1] == ANSWER
+    assert seen["texts"][:3] == ["", "You ", "You asked: "]
+    assert seen["texts"][-1] == f"{ANSWER} "

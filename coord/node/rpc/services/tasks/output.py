@@ -9,6 +9,7 @@ from typing import Final
 from coord.core.base.access import Thing
 from coord.core.base.context import Caller
 from coord.core.base.refusal import Rejected
+from coord.core.explain.tree import tree_of
 from coord.core.journal.queries import read_journal
 from coord.core.tasks.commands.shared import HOLDS
 from coord.core.tasks.queries import check_held
@@ -18,6 +19,7 @@ from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import queues_of, reads
 from coord.node.rpc.services.context import Backend, checked
 from coord.node.rpc.services.tasks.stored_output import MAX_PAGE_BYTES, output_page
+from coord.node.rpc.services.tasks.tree import tree_page
 from coord.node.rpc.value_reads import ValueReader
 from coord.node.runtime import errors
 from coord.pb import output_pb2 as pb
@@ -28,6 +30,8 @@ MAX_CHUNKS: Final = 5_000  # of one request; to add them takes some 10 ms
 MAX_ITEMS: Final = 5_000
 _CHUNKS: Final = pb.TaskNews.CHUNKS_FIELD_NUMBER
 _READS: Final = reads(Thing.QUEUE, queues_of(pb.ReadOutputRequest, lambda one: (one.task_id,)))
+_LISTS: Final = reads(Thing.QUEUE, queues_of(pb.ListTreeRequest, lambda one: (one.task_id,)))
+_TREE_BYTES: Final = 256 * 1024
 
 
 class OutputService:
@@ -40,6 +44,14 @@ class OutputService:
         """The table of this service."""
         yield Method("/coord.v1.Output/Emit", self.emit, needs=HOLDS)
         yield read_method("/coord.v1.Output/Read", self.read, _READS, MAX_PAGE_BYTES)
+        yield read_method("/coord.v1.Output/ListTree", self.list_tree, _LISTS, _TREE_BYTES)
+
+    async def list_tree(self, call: Call) -> bytes:
+        """Return a page of the tasks at and below a task."""
+        request, backend = call.parse(pb.ListTreeRequest), self._backend
+        state = await backend.read(call, answer_bytes=_TREE_BYTES)
+        root = checked(read_journal(state, request.task_id, namespace=call.namespace))
+        return backend.show(tree_page(tree_of(state, root, backend.rules.caller(call)), request))
 
     async def read(self, call: Call) -> bytes:
         """Return a page of a task's durable output."""
