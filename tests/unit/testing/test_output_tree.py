@@ -194,7 +194,7 @@ async def test_the_tasks_of_child_workflows_are_included(cluster: LocalCluster) 
 
 
 async def test_the_root_is_the_task_that_replaces_a_debounced_one(cluster: LocalCluster) -> None:
-    @(local := Agent()).task(durable_output=True, debounce=Debounce(5_000))
+    @(local := Agent()).task(durable_output=True, debounce=Debounce("k", quiet_ms=5_000))
     async def latest(ctx: Context, word: str) -> None:
         ctx.emit(word)
 
