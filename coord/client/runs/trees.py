@@ -128,11 +128,8 @@ class TreeReading:
             is_new = self._is_new(task)
             if page.more and task.fencing_token > page.tasks[-1].fencing_token:
                 return  # the root or an open task, and unlisted ones may precede it
-            if (
-                is_new
-                and task.task_id != root_id
-                and len(self._open.keys() - {root_id}) >= MAX_OPEN
-            ):
+            is_full = len(self._open) - (root_id in self._open) >= MAX_OPEN
+            if is_new and is_full and task.task_id != root_id:
                 return
             if task.fencing_token > self._found:
                 self._found = task.fencing_token

@@ -74,6 +74,8 @@ async def test_streaming(open_page, cluster):
     cluster.work(guide.agent)
     assert (await project.run(page.block("coord task follow"))).strip() == "HELLO WORLD GOODBYE"
     assert await guide.read(project.variables["task"]) == "HELLO WORLD GOODBYE "
+    texts = await guide.read_all((await guide.chorus.submit(["a", "b"])).task_id)
+    assert sorted(texts.values()) == ["A GOODBYE ", "B GOODBYE ", "Singing: "]
 
 
 async def test_caching(open_page, cluster, capsys):

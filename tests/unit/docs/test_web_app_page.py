@@ -31,8 +31,8 @@ class EventSource {
   close() { requests.push("closed"); }
 }
 SCRIPT
-const texts = EVENTS.map((one) => (listeners[one.event ?? "message"](one), element.textContent));
-console.log(JSON.stringify({ requests, texts }));
+const shown = EVENTS.map((one) => (listeners[one.event ?? "message"](one), element.textContent));
+console.log(JSON.stringify({ requests, texts: shown }));
 """
 
 
@@ -91,9 +91,8 @@ async def events_with_a_crash(project):
 def shown(events):
     text = ""
     for event in events:
-        text = (
-            "" if event["event"] == "reset" else text + json.loads(event["data"]).get("value", "")
-        )
+        value = json.loads(event["data"]).get("value", "")
+        text = "" if event["event"] == "reset" else text + value
     return text
 
 

@@ -13,7 +13,7 @@ import pytest
 from starlette.applications import Starlette
 from starlette.routing import Route
 
-from agentnode import Agent, Context, Debounce, Retry
+from agentnode import Agent, Context, Debounce, Retry, key
 from coord.client import (
     InvalidArgumentError,
     NotFoundError,
@@ -194,14 +194,14 @@ async def test_the_tasks_of_child_workflows_are_included(cluster: LocalCluster) 
 
 
 async def test_the_root_is_the_task_that_replaces_a_debounced_one(cluster: LocalCluster) -> None:
-    @(local := Agent()).task(durable_output=True, debounce=Debounce("k", quiet_ms=5_000))
-    async def latest(ctx: Context, word: str) -> None:
+    @(local := Agent()).task(durable_output=True, debounce=Debounce(key("user"), quiet_ms=5_000))
+    async def latest(ctx: Context, user: str, word: str) -> None:
         ctx.emit(word)
 
     cluster.work(local)
-    reading = asyncio.create_task(read(await latest.submit("old")))
+    reading = asyncio.create_task(read(await latest.submit("ada", "old")))
     await cluster.advance(1)
-    await latest.submit("new")
+    await latest.submit("ada", "new")
     assert (texts(await reading), count(await reading, OutputEnd).total()) == (["new"], 1)
 
 
