@@ -26,6 +26,7 @@ _MAX_RUNS: Final = 200
 _MAX_TERMS: Final = 300
 _MAX_RECORD_BYTES: Final = 16_384
 _NAMES_AFTER: Final = {"writers": 1, "head": 2, "checkpoint": 3, "writes": 4}
+_GRAPH_RUN: Final = re.compile(rb"\xa9coord_run\xd9\x20([0-9a-f]{32})").search  # in MessagePack
 _GENERATED: Final = re.compile(r"t([0-9]{1,18})-[0-9a-f]{32}").fullmatch
 
 
@@ -45,15 +46,26 @@ class Thread(NamedTuple):
             kinds = "head", "checkpoint", "writes", "writers"
             return [blobs, *[f"{root}{kind}/{name}/" for kind in kinds]]
         if self.adapter == SESSION:
-            return [f"{root}{sha256(unquote(name).encode()).hexdigest()[:16]}/", f"{root}{name}/"]
+            return [f"{root}{_session_hash(name)}/", f"{root}{name}/"]
         if self.adapter == A2A:
             return [f"{root}{kind}/{name}/" for kind in ("task", "data", "event")]
         return [f"{root}store/{name}/"]
+
+    def trace_in(self, value: bytes) -> str:
+        """Return what a value shares with the journal of the task that wrote it, if anything."""
+        if self.adapter == SESSION:
+            return _session_hash(self.name)
+        found = _GRAPH_RUN(value) if self.adapter == LANGGRAPH else None
+        return found[1].decode() if found else ""
 
     def generated_for(self) -> int:
         """Return the serial of the task if the name has the form that `run_graph` generates."""
         found = _GENERATED(self.name) if self.adapter == LANGGRAPH else None
         return int(found[1]) if found else 0
+
+
+def _session_hash(name: str) -> str:
+    return sha256(unquote(name).encode()).hexdigest()[:16]
 
 
 class Writers(NamedTuple):

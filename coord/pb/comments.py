@@ -288,6 +288,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Erasable.parent": "The serial of the run that submitted, contains or produced it.",
     "coord.v1.Erasable.recorded": "For a run in the history: the revision of its record.",
     "coord.v1.Erasable.serial": "The revision that created a run; 0 for other records.",
+    "coord.v1.Erasable.trace": "For \"threads\": a value that is also in the journal of a task that has written to it.",
     "coord.v1.Erasable.workflow_id": "The ID of the workflow that it belongs to, if its serial is unknown.",
     "coord.v1.Erasable.writers": "For \"threads\": the record of their writers, as JSON.",
     "coord.v1.EraseRequest.everything": "Selects the whole namespace.",

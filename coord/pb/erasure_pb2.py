@@ -16,7 +16,7 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/erasure.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\xc7\x01\n\x13\x46indErasableRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x39\n\x06labels\x18\x02 \x03(\x0b\x32).coord.v1.FindErasableRequest.LabelsEntry\x12\x10\n\x08prefixes\x18\x03 \x03(\t\x12\x0e\n\x06\x63ursor\x18\x04 \x01(\t\x12\x16\n\x0e\x61\x66ter_revision\x18\x05 \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xab\x02\n\x08\x45rasable\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07matches\x18\x03 \x01(\x08\x12\x0f\n\x07\x64iffers\x18\x04 \x01(\x08\x12\x0e\n\x06serial\x18\x05 \x01(\x04\x12\x0e\n\x06parent\x18\x06 \x01(\x04\x12\x13\n\x0bworkflow_id\x18\x07 \x01(\t\x12\x13\n\x0b\x66orked_from\x18\x08 \x01(\t\x12\x0f\n\x07mailbox\x18\t \x01(\t\x12\x13\n\x0bis_workflow\x18\n \x01(\x08\x12\x0f\n\x07running\x18\x0b \x01(\x08\x12\x0e\n\x06needed\x18\x0c \x01(\x08\x12\x10\n\x08recorded\x18\r \x01(\x04\x12\x0f\n\x07writers\x18\x0e \x01(\x0c\x12\x0f\n\x07\x61\x64\x61pter\x18\x0f \x01(\t\x12\x0c\n\x04root\x18\x10 \x01(\t\x12\x0f\n\x07\x65\x61rlier\x18\x11 \x01(\x08\"u\n\x14\x46indErasableResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x07records\x18\x02 \x03(\x0b\x32\x12.coord.v1.Erasable\x12\x0e\n\x06\x63ursor\x18\x03 \x01(\t\"\xd8\x01\n\x0c\x45raseRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04step\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0c\n\x04keys\x18\x04 \x03(\t\x12\x32\n\x06labels\x18\x05 \x03(\x0b\x32\".coord.v1.EraseRequest.LabelsEntry\x12\x12\n\neverything\x18\x06 \x01(\x08\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"a\n\rEraseResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07pending\x18\x02 \x03(\r\x12\x15\n\rwipe_revision\x18\x03 \x01(\x04\"%\n\x14\x45rasureStatusRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"g\n\x0bNodeErasure\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tavailable\x18\x02 \x01(\x08\x12\x16\n\x0ewiped_revision\x18\x03 \x01(\x04\x12\x10\n\x08\x61\x63tivity\x18\x04 \x01(\t\x12\x0f\n\x07problem\x18\x05 \x01(\t\"=\n\x15\x45rasureStatusResponse\x12$\n\x05nodes\x18\x01 \x03(\x0b\x32\x15.coord.v1.NodeErasure2\xd5\x01\n\x07\x45rasure\x12\x45\n\x04\x46ind\x12\x1d.coord.v1.FindErasableRequest\x1a\x1e.coord.v1.FindErasableResponse\x12\x38\n\x05\x45rase\x12\x16.coord.v1.EraseRequest\x1a\x17.coord.v1.EraseResponse\x12I\n\x06Status\x12\x1e.coord.v1.ErasureStatusRequest\x1a\x1f.coord.v1.ErasureStatusResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x63oord/v1/erasure.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\xc7\x01\n\x13\x46indErasableRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x39\n\x06labels\x18\x02 \x03(\x0b\x32).coord.v1.FindErasableRequest.LabelsEntry\x12\x10\n\x08prefixes\x18\x03 \x03(\t\x12\x0e\n\x06\x63ursor\x18\x04 \x01(\t\x12\x16\n\x0e\x61\x66ter_revision\x18\x05 \x01(\x04\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xba\x02\n\x08\x45rasable\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07matches\x18\x03 \x01(\x08\x12\x0f\n\x07\x64iffers\x18\x04 \x01(\x08\x12\x0e\n\x06serial\x18\x05 \x01(\x04\x12\x0e\n\x06parent\x18\x06 \x01(\x04\x12\x13\n\x0bworkflow_id\x18\x07 \x01(\t\x12\x13\n\x0b\x66orked_from\x18\x08 \x01(\t\x12\x0f\n\x07mailbox\x18\t \x01(\t\x12\x13\n\x0bis_workflow\x18\n \x01(\x08\x12\x0f\n\x07running\x18\x0b \x01(\x08\x12\x0e\n\x06needed\x18\x0c \x01(\x08\x12\x10\n\x08recorded\x18\r \x01(\x04\x12\x0f\n\x07writers\x18\x0e \x01(\x0c\x12\x0f\n\x07\x61\x64\x61pter\x18\x0f \x01(\t\x12\x0c\n\x04root\x18\x10 \x01(\t\x12\x0f\n\x07\x65\x61rlier\x18\x11 \x01(\x08\x12\r\n\x05trace\x18\x12 \x01(\t\"u\n\x14\x46indErasableResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x07records\x18\x02 \x03(\x0b\x32\x12.coord.v1.Erasable\x12\x0e\n\x06\x63ursor\x18\x03 \x01(\t\"\xd8\x01\n\x0c\x45raseRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04step\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0c\n\x04keys\x18\x04 \x03(\t\x12\x32\n\x06labels\x18\x05 \x03(\x0b\x32\".coord.v1.EraseRequest.LabelsEntry\x12\x12\n\neverything\x18\x06 \x01(\x08\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"a\n\rEraseResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07pending\x18\x02 \x03(\r\x12\x15\n\rwipe_revision\x18\x03 \x01(\x04\"%\n\x14\x45rasureStatusRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"g\n\x0bNodeErasure\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tavailable\x18\x02 \x01(\x08\x12\x16\n\x0ewiped_revision\x18\x03 \x01(\x04\x12\x10\n\x08\x61\x63tivity\x18\x04 \x01(\t\x12\x0f\n\x07problem\x18\x05 \x01(\t\"=\n\x15\x45rasureStatusResponse\x12$\n\x05nodes\x18\x01 \x03(\x0b\x32\x15.coord.v1.NodeErasure2\xd5\x01\n\x07\x45rasure\x12\x45\n\x04\x46ind\x12\x1d.coord.v1.FindErasableRequest\x1a\x1e.coord.v1.FindErasableResponse\x12\x38\n\x05\x45rase\x12\x16.coord.v1.EraseRequest\x1a\x17.coord.v1.EraseResponse\x12I\n\x06Status\x12\x1e.coord.v1.ErasureStatusRequest\x1a\x1f.coord.v1.ErasureStatusResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,21 +32,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_FINDERASABLEREQUEST_LABELSENTRY']._serialized_start=214
   _globals['_FINDERASABLEREQUEST_LABELSENTRY']._serialized_end=259
   _globals['_ERASABLE']._serialized_start=262
-  _globals['_ERASABLE']._serialized_end=561
-  _globals['_FINDERASABLERESPONSE']._serialized_start=563
-  _globals['_FINDERASABLERESPONSE']._serialized_end=680
-  _globals['_ERASEREQUEST']._serialized_start=683
-  _globals['_ERASEREQUEST']._serialized_end=899
+  _globals['_ERASABLE']._serialized_end=576
+  _globals['_FINDERASABLERESPONSE']._serialized_start=578
+  _globals['_FINDERASABLERESPONSE']._serialized_end=695
+  _globals['_ERASEREQUEST']._serialized_start=698
+  _globals['_ERASEREQUEST']._serialized_end=914
   _globals['_ERASEREQUEST_LABELSENTRY']._serialized_start=214
   _globals['_ERASEREQUEST_LABELSENTRY']._serialized_end=259
-  _globals['_ERASERESPONSE']._serialized_start=901
-  _globals['_ERASERESPONSE']._serialized_end=998
-  _globals['_ERASURESTATUSREQUEST']._serialized_start=1000
-  _globals['_ERASURESTATUSREQUEST']._serialized_end=1037
-  _globals['_NODEERASURE']._serialized_start=1039
-  _globals['_NODEERASURE']._serialized_end=1142
-  _globals['_ERASURESTATUSRESPONSE']._serialized_start=1144
-  _globals['_ERASURESTATUSRESPONSE']._serialized_end=1205
-  _globals['_ERASURE']._serialized_start=1208
-  _globals['_ERASURE']._serialized_end=1421
+  _globals['_ERASERESPONSE']._serialized_start=916
+  _globals['_ERASERESPONSE']._serialized_end=1013
+  _globals['_ERASURESTATUSREQUEST']._serialized_start=1015
+  _globals['_ERASURESTATUSREQUEST']._serialized_end=1052
+  _globals['_NODEERASURE']._serialized_start=1054
+  _globals['_NODEERASURE']._serialized_end=1157
+  _globals['_ERASURESTATUSRESPONSE']._serialized_start=1159
+  _globals['_ERASURESTATUSRESPONSE']._serialized_end=1220
+  _globals['_ERASURE']._serialized_start=1223
+  _globals['_ERASURE']._serialized_end=1436
 # @@protoc_insertion_point(module_scope)

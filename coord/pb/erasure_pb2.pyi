@@ -28,7 +28,7 @@ class FindErasableRequest(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., prefixes: _Optional[_Iterable[str]] = ..., cursor: _Optional[str] = ..., after_revision: _Optional[int] = ...) -> None: ...
 
 class Erasable(_message.Message):
-    __slots__ = ("key", "name", "matches", "differs", "serial", "parent", "workflow_id", "forked_from", "mailbox", "is_workflow", "running", "needed", "recorded", "writers", "adapter", "root", "earlier")
+    __slots__ = ("key", "name", "matches", "differs", "serial", "parent", "workflow_id", "forked_from", "mailbox", "is_workflow", "running", "needed", "recorded", "writers", "adapter", "root", "earlier", "trace")
     KEY_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     MATCHES_FIELD_NUMBER: _ClassVar[int]
@@ -46,6 +46,7 @@ class Erasable(_message.Message):
     ADAPTER_FIELD_NUMBER: _ClassVar[int]
     ROOT_FIELD_NUMBER: _ClassVar[int]
     EARLIER_FIELD_NUMBER: _ClassVar[int]
+    TRACE_FIELD_NUMBER: _ClassVar[int]
     key: str
     name: str
     matches: bool
@@ -63,7 +64,8 @@ class Erasable(_message.Message):
     adapter: str
     root: str
     earlier: bool
-    def __init__(self, key: _Optional[str] = ..., name: _Optional[str] = ..., matches: bool = ..., differs: bool = ..., serial: _Optional[int] = ..., parent: _Optional[int] = ..., workflow_id: _Optional[str] = ..., forked_from: _Optional[str] = ..., mailbox: _Optional[str] = ..., is_workflow: bool = ..., running: bool = ..., needed: bool = ..., recorded: _Optional[int] = ..., writers: _Optional[bytes] = ..., adapter: _Optional[str] = ..., root: _Optional[str] = ..., earlier: bool = ...) -> None: ...
+    trace: str
+    def __init__(self, key: _Optional[str] = ..., name: _Optional[str] = ..., matches: bool = ..., differs: bool = ..., serial: _Optional[int] = ..., parent: _Optional[int] = ..., workflow_id: _Optional[str] = ..., forked_from: _Optional[str] = ..., mailbox: _Optional[str] = ..., is_workflow: bool = ..., running: bool = ..., needed: bool = ..., recorded: _Optional[int] = ..., writers: _Optional[bytes] = ..., adapter: _Optional[str] = ..., root: _Optional[str] = ..., earlier: bool = ..., trace: _Optional[str] = ...) -> None: ...
 
 class FindErasableResponse(_message.Message):
     __slots__ = ("header", "records", "cursor")

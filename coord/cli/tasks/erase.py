@@ -38,7 +38,7 @@ _OUTSIDE: Final = (
 _OF_PERSON: Final = (
     "copies in other runs, and in boards, mailboxes, topics and keys that you did not name",
     "cost totals that lack the selected labels, for calls that the history no longer has",
-    "threads and sessions that no task has written to, or only one of an earlier release",
+    "threads and sessions whose writers are unknown, unless a journal or their name links them",
     "names in the audit log, of locks and fairness keys, and of limit keys with their own budget",
 )
 _OF_TENANT: Final = (

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 
 from coord.client.context import ClientContext
 from coord.client.erasure.planning import Plan, Selection
+from coord.client.erasure.traces import traces_of
 from coord.client.topics.topics import Topics
 from coord.client.transport.errors import NotFoundError
 from coord.common.records import dataclass
@@ -32,11 +33,13 @@ class Seen:
     is_live: bool = False
     current: Writers | None = None
     earlier: set[Writers] = field(default_factory=set)
+    traces: set[str] = field(default_factory=set)
 
 
 class ThreadSearch:
     """A thread is erased if all of its writers are. Without a record of those, only a generated
-    name proves whose it is, and a name that resembles the selection is reported.
+    name proves whose it is. One that has a trace of a selected run, or whose name resembles the
+    selection, is reported.
 
     After a scan, `left` has the threads that must stay, each with the reason, and `orphans` those
     that have a generated name, no record and no known run."""
@@ -49,6 +52,8 @@ class ThreadSearch:
         # These outlast a scan, because the runs and conversations are removed meanwhile.
         self._names = set(selection.labels.values())
         self._runs: set[int] = set()
+        self._traces: set[str] = set()
+        self._traced: set[int] = set()  # the runs whose journals were read
         self._given = _serials(selection.names.get("runs", ()))
         (self._namespace,) = terms_of(namespace, {})
         self.left: dict[Thread, str] = {}
@@ -68,10 +73,14 @@ class ThreadSearch:
         for topic in chats if orphans else ():
             self._runs |= await self._turns_of(topic) - known
         self.orphans = [one for one in orphans if one.generated_for() not in self._runs]
+        if any(
+            seen.traces and _current_writers(one, seen).has_unknown for one, seen in threads.items()
+        ):
+            await self._read_traces()
         self.left, prefixes, enclosing = {}, [], _enclosing_items(threads)
         for thread, seen in threads.items():
             writers = _current_writers(thread, seen)
-            if not self._concerns(thread, writers, seen.earlier):
+            if not self._concerns(thread, writers, seen):
                 continue
             if why := self._why_it_stays(writers, plan.spared) if seen.is_live else "":
                 self.left[thread] = why
@@ -80,6 +89,11 @@ class ThreadSearch:
             else:
                 prefixes += thread.prefixes()
         return prefixes
+
+    async def _read_traces(self) -> None:
+        for serial in sorted(self._runs - self._traced):
+            self._traces |= await traces_of(self._core, serial)
+            self._traced.add(serial)
 
     async def _turns_of(self, topic: str) -> set[int]:
         """A transcript still names the tasks that the history no longer has. Attachments are
@@ -98,14 +112,15 @@ class ThreadSearch:
                 offset = page.next_offset
         return _serials(found)
 
-    def _concerns(self, thread: Thread, writers: Writers, earlier: set[Writers]) -> bool:
+    def _concerns(self, thread: Thread, writers: Writers, seen: Seen) -> bool:
         if thread.prefixes()[-1].startswith(self._named):
             return False  # it is erased in any case
-        for one in writers, *earlier:
+        for one in writers, *seen.earlier:
             has_labels = bool(self._terms) and self._terms.issubset(one.of_any)
             if has_labels or not self._runs.isdisjoint(one.runs):
                 return True
-        return writers.has_unknown and _is_named_after(thread, self._names)
+        has_trace = not self._traces.isdisjoint(seen.traces)
+        return writers.has_unknown and (has_trace or _is_named_after(thread, self._names))
 
     def _why_it_stays(self, writers: Writers, spared: set[int]) -> str:
         if writers.has_unknown:
@@ -124,6 +139,8 @@ def _collected(records: list[Erasable]) -> dict[Thread, Seen]:
     for record in records:
         seen = threads[Thread(record.adapter, record.root, record.name)]
         writers = writers_in(record.writers)
+        if record.trace:
+            seen.traces.add(record.trace)
         if not record.earlier:
             seen.is_live, seen.current = True, writers or seen.current
         elif writers is not None:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.extras import needs_extra
 
-needs_extra("openai-agents", "langgraph")
+needs_extra("pydantic-ai", "openai-agents", "langgraph")
 
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import interrupt
@@ -19,9 +19,10 @@ from coord.client import TaskState
 from coord.common import threads
 from coord.integrations.chat import chat_task
 from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
-from coord.integrations.openai_agents import CoordSession
+from coord.integrations.openai_agents import CoordSession, run_agent
 from coord.integrations.writers import Writer
 from coord.node.rpc.services.history import threads as search
+from tests.compat.in_flight_frameworks import ASSISTANTS
 from tests.support.chat import Site
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
@@ -57,6 +58,9 @@ builder = StateGraph(MessagesState).add_node("inner", inner).add_edge(START, "in
 async def write(ctx: Context, user: str, text: str, kind: str, name: str | None = None) -> None:
     if kind == "session":
         await CoordSession(name, prefix="my/app").add_items([{"content": text * 30_000}])
+    elif kind == "agent":
+        session = CoordSession(name, prefix="my/app")
+        await run_agent(ASSISTANTS["openai-agents"], text, session=session, stream=True)
     elif kind == "item":
         await CoordStore(prefix="my/app").aput(("notes",), name, {"text": text})
     else:
@@ -223,6 +227,21 @@ async def test_old_conversations(cluster, as_released):
     assert any("no longer known: t" in line for line in report["not_reached"])
     with pytest.raises(CommandError, match="add --thread langgraph:ada-3 "):
         await erase(cluster, "--label coord_chat=ada-3")
+
+
+@pytest.mark.parametrize("minutes", [0, 2])
+async def test_old_named_threads_are_found_through_journals(cluster, as_released, minutes):
+    await run(cluster, "annika", "cancelled", name="x")
+    await run(cluster, "annika", kind="agent", name="y")
+    for kind in "graph", "agent":
+        await run(cluster, "bobby", kind=kind, name="z")
+    await cluster.advance(minutes=minutes)
+    left = (await erase(cluster, "--label user=annika --dry-run"))["threads_left"]
+    assert left == ["--thread langgraph@my/app/:x", "--thread openai-agents@my/app/:y"]
+    with pytest.raises(CommandError, match=r"^2 threads "):
+        await erase(cluster)
+    await erase(cluster, " ".join(left))
+    assert rows_with(cluster, "annika") == []
 
 
 async def test_no_node_is_called_wiped_while_a_thread_is_left(cluster, monkeypatch):

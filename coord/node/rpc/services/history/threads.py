@@ -51,9 +51,9 @@ def _records(pairs: Iterable[KeyValue], *, earlier: bool) -> tuple[list[pb.Erasa
         if thread is None:
             continue
         writers = writers_in(pair.value)
-        record = pb.Erasable(earlier=earlier, **thread._asdict())
+        record = pb.Erasable(earlier=earlier, trace=thread.trace_in(pair.value), **thread._asdict())
         record.writers = b"" if writers is None else writers.encode()
-        found[thread, record.writers] = record
+        found[thread, record.writers, record.trace] = record
         size += record.ByteSize()
         if size > _PAGE_BYTES and not earlier:
             break
