@@ -55,6 +55,7 @@ class TaskSignature:
         self._signature = signature.replace(parameters=self._parameters)
         _check_kinds(self._parameters)
         self._positional = [one.name for one in self._parameters if one.kind != one.KEYWORD_ONLY]
+        self.omitted_if_none: tuple[str, ...] = ()  # arguments that older workers would reject
 
     @property
     def names(self) -> list[str]:
@@ -118,6 +119,7 @@ class TaskSignature:
             [
                 (name, self._written(name, self._types[name].write_json, given[name]))
                 for name in given
+                if given[name] is not None or name not in self.omitted_if_none
             ]
         )
         try:

@@ -10,14 +10,17 @@ import re
 from typing import Any, Final, NamedTuple
 
 from coord.client import Client, JournalEntry, JournalState, NotFoundError, PermissionDeniedError
-from coord.client.journal_types import ASIDE_KEY, is_discarded
+from coord.client.journal_types import ASIDE_KEY, CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.client.tasks.recovery.rewinding import can_retry_from
+from coord.integrations.chat.parts import Exchange
 
 TRANSCRIPT_CALL: Final = "chat transcript"  # the key of the send with which a turn ends
 KEEPS_STATE: Final = "chat keeps state"  # the key of a step that makes a turn irreplaceable
 _MAX_TASKS: Final = 200
 _CHILD_START: Final = re.compile(r"child \S+ (start|hedge) \d+$")
 _TASK_ID: Final = re.compile(r"t\d+")
+UNFINISHED: Final = "started a task that had not finished"
 _UNKNOWN: Final = "may have performed an action, and its record is no longer available"
 
 
@@ -31,7 +34,7 @@ class _Run(NamedTuple):
 async def action_of(client: Client, task_id: str) -> str:
     """Return what a turn has done, as words that follow "the answer", or "" if it has not acted.
     The words are shown to the user, so they name nothing."""
-    left, seen = [task_id], 0
+    left, seen, found = [task_id], 0, ""
     try:
         while left:
             name, seen = left.pop(), seen + 1
@@ -39,8 +42,8 @@ async def action_of(client: Client, task_id: str) -> str:
                 return "started too many tasks to check"
             run = await _read(client, name)
             if name != task_id and not run.is_finished:
-                return "started a task that had not finished"
-            if name != task_id and run.has_begun and not run.entries:
+                found = UNFINISHED
+            elif name != task_id and run.has_begun and not any(map(_is_work, run.entries)):
                 return "ran a task that does not record what it does"
             children = []
             for entry in run.entries:
@@ -54,7 +57,26 @@ async def action_of(client: Client, task_id: str) -> str:
             left += children
     except (NotFoundError, PermissionDeniedError):
         return _UNKNOWN
-    return ""
+    return found
+
+
+async def known_action(client: Client, turn: Exchange) -> str:
+    """Like `action_of`, with the help of what was recorded when the turn ended. That is final only
+    if it has completed, because an operator can retry the others."""
+    if turn.action or (turn.action is not None and turn.status == "completed"):
+        return turn.action
+    action = await action_of(client, turn.task_id)
+    return "" if action == _UNKNOWN and turn.action == "" else action
+
+
+def _is_work(entry: JournalEntry) -> bool:
+    """Return whether an entry is a call or holds output, and is not the worker's bookkeeping."""
+    return is_call(entry) or (entry.stored_key.startswith(OUTPUT_KEY) and entry.outcome_bytes > 0)
+
+
+def is_call(entry: JournalEntry) -> bool:
+    """Return whether an entry shows that a step or a child has run."""
+    return can_retry_from(entry) or bool(CHILD_FOLLOW_UP.match(entry.key))
 
 
 async def _action_in(client: Client, task_id: str, entry: JournalEntry) -> str:

@@ -13,7 +13,7 @@ from agentnode.handler.adapters import is_from_file, is_offline
 from agentnode.replay.chat import commit_output
 from agentnode.replay.output import CHAT_LABEL
 from coord.client import CoordError
-from coord.integrations.chat.actions import TRANSCRIPT_CALL, action_of
+from coord.integrations.chat.actions import TRANSCRIPT_CALL, action_of, known_action
 from coord.integrations.chat.attachments import with_data
 from coord.integrations.chat.conversation import Conversation, check_id, check_message
 from coord.integrations.chat.parts import ChatError, Exchange, Part, position, replaced, text_of
@@ -62,7 +62,7 @@ class Answering:
 
         found = await ctx.step(read_history, key="chat history")
         if is_replay and not (self._source or is_offline(ctx)):
-            await self._check_not_replaced()
+            await self._resume()
         if isinstance(found, list):
             found = {"turns": found, "own": self._own.record(), "replaced": []}
         stored = Exchange.from_record(found["own"])
@@ -151,16 +151,13 @@ class Answering:
                 )
             check_message(own.message_id, own.text, has_files=False)
             await conversation.add(own)
-        if own.task_id in records.hidden():
-            raise _was_replaced()
+        await self._reopen(conversation)
         if not records.all.keys() >= {*own.replaces}:
             await conversation.extend(MAX_PAGE_TURNS)
         # A retry may have continued one of them since the web process checked it.
         for old in [records.all[name] for name in own.replaces if name in records.all]:
-            action = old.action
-            if action is None and (action := await action_of(conversation.client, old.task_id)):
+            if action := await known_action(conversation.client, old):
                 await conversation.write(old._replace(action=action))
-            if action:
                 raise PermanentError(f"turn {old.task_id} cannot be replaced, because it {action}")
         return records.all[own.task_id]
 
@@ -182,15 +179,22 @@ class Answering:
             await asyncio.sleep(pause_s := min(2 * pause_s, 1.0))
             await conversation.load()
 
-    async def _check_not_replaced(self) -> None:
-        """An operator can retry a turn that the user has replaced, where it would act unseen."""
-        if await (await self._view()).records.may_be_replaced(self._own):
+    async def _resume(self) -> None:
+        if await (await self._view()).records.may_have_ended(self._own):
             conversation = await self._view()
             await conversation.load()
             if self._own.task_id not in conversation.records.all:
                 await conversation.extend(MAX_PAGE_TURNS)
-            if self._own.task_id in conversation.records.hidden():
-                raise _was_replaced()
+            await self._reopen(conversation)
+
+    async def _reopen(self, conversation: Conversation) -> None:
+        """Record that the turn runs again, if it has been retried. An operator can retry a turn
+        that the user has replaced, where it would act unseen."""
+        if self._own.task_id in conversation.records.hidden():
+            raise PermanentError("the user has replaced this turn by editing or regenerating it")
+        turn = conversation.records.all.get(self._own.task_id)
+        if turn is not None and turn.status in ("stopped", "failed"):
+            await conversation.write(turn.retried())
 
     async def _with_data(self, turns: list[Exchange]) -> list[Exchange]:
         if not any(one.files for one in turns):
@@ -216,10 +220,6 @@ class Answering:
         if not self._source:
             offset = await self._ctx.step(store, key=f"chat summary {through}")
             self._own = self._own._replace(summary=offset)
-
-
-def _was_replaced() -> PermanentError:
-    return PermanentError("the user has replaced this turn by editing or regenerating it")
 
 
 def _ends_with(emitted: str, returned: str) -> bool:

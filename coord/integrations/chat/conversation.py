@@ -13,8 +13,9 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing, closing, suppress
 from typing import Final, NamedTuple
 
-from coord.client import FailedPreconditionError, NotFoundError, TaskState
+from coord.client import CoordError, FailedPreconditionError, NotFoundError, TaskState
 from coord.client.durations import Duration
+from coord.integrations.chat.actions import action_of
 from coord.integrations.chat.attachments import Upload, read_file, store_file
 from coord.integrations.chat.following import Follower, Viewer, read_parts
 from coord.integrations.chat.parts import ChatError as ChatError  # noqa: PLC0414
@@ -100,6 +101,9 @@ class Conversation:
             turn = self.records.all[known.task_id]
             if (turn.status, turn.retries) == ("running", known.retries):
                 turn = turn.answered(await read_parts(self._viewer, turn.task_id, "remains"))
+                with suppress(CoordError):  # a replacement may come after its journal has expired
+                    if not await action_of(self.client, turn.task_id):
+                        turn = turn._replace(action="")
                 await self.write(turn.ended(status, turn.parts))
 
     async def extend(self, count: int) -> None:

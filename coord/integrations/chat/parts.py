@@ -96,7 +96,7 @@ class Exchange(NamedTuple):
     files: tuple[File, ...] = ()
     replaces: tuple[str, ...] = ()  # the task IDs of the turns that it takes the place of
     action: str | None = None  # why it cannot be replaced; "" if it can, None if not checked
-    retries: int = 0  # by the user, after it had failed
+    retries: int = 0  # after it had failed or was stopped
     retried_at: int = 0  # the length of its journal at the last of these
     summary: int = 0  # the offset of the conversation's summary as of this turn
 
@@ -108,6 +108,12 @@ class Exchange(NamedTuple):
         """Return the turn with its task's output, which follows the notice of what it replaces."""
         notice = [one for one in self.parts[:1] if one.id == f"{self.task_id}-replaced"]
         return self._replace(parts=(*notice, *parts))
+
+    def retried(self, journal_length: int = 0) -> Exchange:
+        """Return the turn as it is once its task has been retried."""
+        return self.answered(())._replace(
+            status="running", action=None, retries=self.retries + 1, retried_at=journal_length
+        )
 
     def ended(self, status: Status, parts: Iterable[Part]) -> Exchange:
         return self._replace(status=status, parts=tuple(one.ended() for one in parts))

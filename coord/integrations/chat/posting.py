@@ -12,10 +12,8 @@ from hashlib import sha256
 from typing import Any, Final, Literal, NamedTuple
 
 from agentnode.sdk.function import TaskFunction
-from coord.client import CoordError, FailedPreconditionError, JournalEntry, NotFoundError, TaskState
-from coord.client.journal_types import CHILD_FOLLOW_UP
-from coord.client.tasks.recovery.rewinding import can_retry_from
-from coord.integrations.chat.actions import action_of
+from coord.client import CoordError, FailedPreconditionError, NotFoundError, TaskState
+from coord.integrations.chat.actions import UNFINISHED, action_of, is_call, known_action
 from coord.integrations.chat.attachments import MAX_FILES, Upload, digest_of
 from coord.integrations.chat.conversation import MAX_UNFINISHED, Conversation, check_message
 from coord.integrations.chat.parts import ChatError, Exchange, File, replaced, to_json
@@ -97,7 +95,19 @@ class _Request(NamedTuple):
         turn = turn._replace(
             parts=replaced(turn.task_id, calls), replaces=tuple(one.task_id for one in old)
         )
-        return await conversation.add(turn, self.files)
+        turn = await conversation.add(turn, self.files)
+        if self.files:  # the task may have given up on an earlier request that did not store them
+            with suppress(NotFoundError):
+                await self._requeue(turn)
+        return turn
+
+    async def _requeue(self, turn: Exchange) -> None:
+        tasks = self.conversation.client.tasks
+        if (
+            await tasks.get(turn.task_id, omit_payload=True, omit_large=True)
+        ).state is TaskState.DEAD:
+            with suppress(FailedPreconditionError):  # another request was faster
+                await tasks.retry(turn.task_id)
 
     async def replace(self, first: Exchange) -> Exchange:
         """Start a turn in place of one and all that follow it, unless one of them has acted."""
@@ -108,7 +118,7 @@ class _Request(NamedTuple):
                 409, f"Only the last {MAX_REPLACED} messages can be changed. Send a new message."
             )
         running = [one for one in old if one.status == "running"]
-        await self._check([one for one in old if one.status != "running"])
+        await self._check(old)
         if running:  # only once they have stopped is it certain what they have done
             await conversation.stop(*running)
             await self._check([conversation.records.all[one.task_id] for one in running])
@@ -122,26 +132,20 @@ class _Request(NamedTuple):
             task = await client.tasks.get(turn.task_id, omit_payload=True, omit_large=True)
             entries = await client.journal.read(turn.task_id, omit_outcomes=True)
             is_stuck = turn.retries >= _PLAIN_RETRIES and not any(
-                _is_attempt(one) for one in entries if one.number > turn.retried_at
+                is_call(one) for one in entries if one.number > turn.retried_at
             )
             if is_stuck and task.finished and not await action_of(client, turn.task_id):
                 return await self.start([turn])
-            if task.state in (TaskState.DEAD, TaskState.CANCELLED):
-                with suppress(FailedPreconditionError):  # another request was faster
-                    await client.tasks.retry(turn.task_id)
+            await self._requeue(turn)
         except NotFoundError:
             return await self.replace(turn)
-        length = entries[-1].number if entries else 0
-        again = turn._replace(status="running", retries=turn.retries + 1, retried_at=length)
-        await self.conversation.write(again.answered(()))
+        await self.conversation.write(turn.retried(entries[-1].number if entries else 0))
         return self.conversation.records.all[turn.task_id]
 
     async def _check(self, turns: Sequence[Exchange]) -> None:
         for turn in turns:
-            action = turn.action
-            if action is None:
-                action = await action_of(self.conversation.client, turn.task_id)
-            if action:
+            action = await known_action(self.conversation.client, turn)
+            if action and (action, turn.status) != (UNFINISHED, "running"):
                 raise ChatError(
                     409, f"An answer cannot be replaced, because it {action}. Send a new message."
                 )
@@ -156,11 +160,6 @@ async def _resolved(conversation: Conversation, file: Upload | str) -> Upload | 
     file = file.checked()
     wanted = digest_of(file), file.name
     return next((one for one in stored if (digest_of(one), one.name) == wanted), file)
-
-
-def _is_attempt(entry: JournalEntry) -> bool:
-    """Return whether an entry shows that a step or a child has run."""
-    return can_retry_from(entry) or bool(CHILD_FOLLOW_UP.match(entry.key))
 
 
 def _calls_of(turns: Sequence[Exchange]) -> list[dict[str, Any]]:

@@ -153,12 +153,13 @@ class Records:
                     return True
         return False
 
-    async def may_be_replaced(self, turn: Exchange) -> bool:
-        """Return whether a replacement follows the start of a turn. This reads no values."""
+    async def may_have_ended(self, turn: Exchange) -> bool:
+        """Return whether the start of a turn is followed by a replacement, a stop or a failure.
+        This reads no values."""
         await self._open()
         async with aclosing(self._unread(20)) as messages:
             async for one in messages:
-                if one.key.startswith(_REPLACING_KEY):
+                if one.key in ("stopped", "failed") or one.key.startswith(_REPLACING_KEY):
                     return True
                 if one.key == _MESSAGE_KEY + turn.message_id:
                     break
@@ -241,9 +242,10 @@ class Records:
         )
 
 
-def _rank(turn: Exchange) -> tuple[bool, bool, int, bool]:
+def _rank(turn: Exchange) -> tuple[int, ...]:
     """Of the records of a turn, the first one with the highest rank counts."""
-    return turn.status == "completed", bool(turn.action), turn.retries, turn.status != "running"
+    has_ended = turn.status != "running"
+    return turn.status == "completed", turn.retries, has_ended, bool(turn.action), turn.retried_at
 
 
 def _is_turn(message: TopicMessage) -> bool:

@@ -98,6 +98,7 @@ def chat_task(
         for name in ("__name__", "__qualname__", "__module__", "__doc__"):
             setattr(turn, name, getattr(handler, name))
         task = agent.task(**options)(turn)
+        task._signature.omitted_if_none = ("details",)
         stored_name = task._owners.add(task._as_owner(CHAT, "", conversations))
         chat = vars(task)["_chat"] = Chat(
             handler, stored_name, frozenset(names), history, expire_after_ms
