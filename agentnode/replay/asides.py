@@ -28,6 +28,7 @@ from agentnode.replay.marks import hints_text
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.mutations import IMMUTABLE, Containers, OverwrittenError, UnstorableError
 from agentnode.replay.outcomes import MISMATCH
+from agentnode.replay.output import is_in_chat
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Slot
@@ -80,9 +81,10 @@ def note_key_read(run: Run, step: Scope) -> None:
     if run.source and is_checked and Aside.KEY_READ.key(slot) not in run.history.asides:
         address = slot.address._replace(hints=slot.hints or slot.address.hints)
         items.append(Aside.KEY_READ.item(slot, address.key().encode()))
-    if MAILBOX_LABEL in run.held.claim.labels and not run.keys.is_noted:
+    claim = run.held.claim
+    if (MAILBOX_LABEL in claim.labels or is_in_chat(claim)) and not run.keys.is_noted:
         # Another instance of the agent would get another key, so the cluster must treat the step as
-        # an effect if the turn fails.
+        # an effect if the turn fails. The same holds for a chat's turn that the user regenerates.
         run.keys.is_noted = True
         items.append(JournalWrite(JournalState.STEP, KEY_READ, b"null"))
     if items and threading.get_ident() == run.services.loop_thread:

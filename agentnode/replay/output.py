@@ -41,7 +41,7 @@ from agentnode.replay.hints import digest
 from agentnode.replay.journal import insist
 from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
-from coord.client.journal_types import OUTPUT_KEY
+from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT, OUTPUT_KEY
 from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.emitted import CHUNK_BYTES, KEPT_BYTES, Encoded, encode
 from coord.common import clock
@@ -50,6 +50,8 @@ from coord.pb import output_pb2 as pb
 MAX_OUTPUT_BYTES: Final = 8 * 1024 * 1024
 OUTPUT_LEVEL: Final = 8
 CHAT_LABEL: Final = "coord_chat"
+# Shows a chat that the task's result has sent messages, of which the journal has no other trace.
+COMMIT_KEY: Final = f"{ASIDE_KEY}result: commit 0{HINT_MARK}{OBSERVED_HINT}"
 _RESTART_KEY: Final = f"{OUTPUT_KEY}restart"
 _SEGMENT_BYTES: Final = 256 * 1024
 _UNSTORED_BYTES: Final = KEPT_BYTES // 2  # so the worker can resend the rest to a new leader
@@ -360,6 +362,9 @@ class DurableOutput:
             if isinstance(outcome, Failed):
                 self._draft.is_last = self._must_write = True
         try:
+            if isinstance(outcome, Done) and outcome.commit and is_in_chat(self._held.claim):
+                note = JournalWrite(JournalState.STEP, COMMIT_KEY, b"null")
+                await insist(self._held, partial(self._send, [note]))
             await (self.commit() if is_final else self.store())
         except Exception as error:
             if is_final:

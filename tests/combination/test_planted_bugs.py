@@ -49,8 +49,13 @@ async def leaks_a_child(original, ctx, function, *args):
 BUGS = {
     "a_transcript_has_the_answers_in_order": (
         "chat+crash",
-        "coord.integrations.chat.conversation._position",
-        lambda original, turn: turn.text,
+        "coord.integrations.chat.records.Records.turns",
+        lambda original, records: sorted(original(records), key=lambda turn: turn.text),
+    ),
+    "an_answer_that_has_acted_is_not_regenerated": (
+        "chat+effect+crash",
+        "coord.integrations.chat.actions._action_in",
+        lambda original, client, task_id, entry: original(client, task_id, entry._replace(state=1)),
     ),
     "each_model_call_is_recorded_once": (
         "submit+budget+crash",

@@ -9,14 +9,17 @@ import json
 import re
 from typing import Any, Final, NamedTuple
 
+from agentnode.replay.history import KEY_READ, Aside
+from agentnode.replay.output import COMMIT_KEY
 from coord.client import Client, JournalEntry, JournalState, NotFoundError, PermissionDeniedError
-from coord.client.journal_types import ASIDE_KEY, CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
+from coord.client.journal_types import CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.client.tasks.recovery.rewinding import can_retry_from
 from coord.integrations.chat.parts import Exchange
 
 TRANSCRIPT_CALL: Final = "chat transcript"  # the key of the send with which a turn ends
 KEEPS_STATE: Final = "chat keeps state"  # the key of a step that makes a turn irreplaceable
+_RESTART_HINT: Final = "restart;"
 _MAX_TASKS: Final = 200
 _CHILD_START: Final = re.compile(r"child \S+ (start|hedge) \d+$")
 _TASK_ID: Final = re.compile(r"t\d+")
@@ -80,20 +83,20 @@ def is_call(entry: JournalEntry) -> bool:
 
 
 async def _action_in(client: Client, task_id: str, entry: JournalEntry) -> str:
-    is_keyed = entry.hint.startswith("keyed;") or (
-        entry.key.startswith(ASIDE_KEY) and entry.key.endswith(": key read 0")
-    )
+    is_keyed = entry.stored_key == KEY_READ or Aside.KEY_READ.describes(entry)
     if is_keyed or entry.state in (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE):
         return "performed an action"
     if entry.key == KEEPS_STATE:
         return "changed state that later answers depend on"
+    if entry.hint == _RESTART_HINT:  # the restart has emptied its journal
+        return _UNKNOWN
     if is_discarded(entry):
         return ""
     if entry.signal.startswith(APPROVAL_SIGNAL):
         is_decision = entry.state is JournalState.WAITED and ":$browser:" not in entry.signal
         if is_decision and (await _outcome(client, task_id, entry))["approved"]:
             return "performed an action that was approved"
-    elif entry.detail and entry.key != TRANSCRIPT_CALL:
+    elif entry.stored_key == COMMIT_KEY or (entry.detail and entry.key != TRANSCRIPT_CALL):
         return "exchanged a message or changed shared data"
     return ""
 

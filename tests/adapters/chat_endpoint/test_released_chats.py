@@ -59,9 +59,11 @@ async def test_released_turns_can_be_replaced_unless_they_have_acted(tmp_path: P
     ):
         for framework in ASSISTANTS:
             site = chat_with(framework)
-            await site.stop()
-            call = await regenerate(site, framework, framework)
-            assert call.shown[-1] == ("buy", TEA, "approval-requested"), call.text
+            for _ in ("the released turn", "a turn of this build"):
+                await site.stop()
+                call = await regenerate(site, framework, framework)
+                assert call.status == 200, call.text
+                assert call.shown[-1] == ("buy", TEA, "approval-requested")
             await site.decide(True)
             assert (await regenerate(site, framework, framework)).status == 409
         async with working(client, in_flight_level9.agent):

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from agentnode import Agent, Context, Node, PermanentError, Retry, minutes
+from agentnode import Agent, Context, Node, PermanentError, Result, Retry, minutes
 from coord.client import TaskState, UnavailableError
 from coord.integrations.chat import call_tool, chat_app, chat_task
 from coord.integrations.chat.conversation import Conversation
@@ -35,15 +35,21 @@ class Desk:
             return f"{'|'.join(one['content'] for one in messages)} #{self.ran.count('model')}"
 
         @agent.task(retry=Retry(1))
-        async def child(ctx: Context, how: str) -> None:
+        async def child(ctx: Context, how: str):
             if how == "grandchild":
                 await ctx.call(child, "child effect")
             elif how == "child effect":
                 await ctx.once(work, "refund", key="refund")
+            elif how == "commit":
+                return Result(None, sends=[("refunds", await ctx.step(work, "refund"))])
+            elif how == "restart":
+                await ctx.once(work, "refund", key="refund")
+                ctx.restart("child")
             elif how == "child":
                 await ctx.step(work, "research")
             else:
                 await work("refund")
+            return None
 
         @agent.workflow()
         def flow() -> Node[None]:
@@ -64,7 +70,7 @@ class Desk:
                     await ctx.step(work, "lookup")
                     await ctx.once(work, "refund", key="refund")
                 case "keyed step":
-                    await ctx.step(keyed, "refund")
+                    await ctx.step(keyed, "refund", key="refund")
                 case "approval":
                     await ctx.step(work, await ctx.approve("refund", "refund"))
                 case "publish":
@@ -73,7 +79,7 @@ class Desk:
                     await ctx.step(submit)
                 case "workflow":
                     await ctx.call(flow)
-                case "child" | "child effect" | "grandchild" | "plain child":
+                case "child" | "child effect" | "grandchild" | "plain child" | "commit" | "restart":
                     await ctx.call(child, how)
             if turn.text.endswith("slowly"):
                 await ctx.sleep(minutes(1))
@@ -209,7 +215,9 @@ async def test_a_retry_by_an_operator_withdraws_the_check(cluster, desk):
 ACTIONS = ["effect", "keyed step", "approval", "publish", "submit", "workflow"]
 
 
-@pytest.mark.parametrize("how", [*ACTIONS, "child effect", "grandchild", "plain child"])
+@pytest.mark.parametrize(
+    "how", [*ACTIONS, "child effect", "grandchild", "plain child", "commit", "restart"]
+)
 async def test_a_turn_that_has_acted_is_not_replaced(cluster, desk, how):
     await desk.send("first", "m0")
     await desk.send(how)
