@@ -39,7 +39,7 @@ _OF_PERSON: Final = (
     "copies in other runs, and in boards, mailboxes, topics and keys that you did not name",
     "cost totals that lack the selected labels, for calls that the history no longer has",
     "threads and sessions whose writers are unknown, unless a journal or their name links them",
-    "names in the audit log, of locks and fairness keys, and of limit keys with their own budget",
+    "names in the audit log, and the names of locks, limit keys and fairness keys",
 )
 _OF_TENANT: Final = (
     "the tenant's users, roles, tokens, quota, deployments, open sessions and their locks",
@@ -233,8 +233,6 @@ def _unattributed(eraser: Eraser) -> Iterator[str]:
         yield f"LangGraph threads of runs that are no longer known: {_some(orphans)}"
     if "threads" in eraser.unsupported:
         yield "all threads and sessions that you did not name: upgrade the nodes to find them"
-    if "limit_keys" in eraser.unsupported:
-        yield "the names of limit keys"
 
 
 def _option_for(thread: Thread) -> str:

@@ -19,7 +19,7 @@ ATTACHED: Final = (
 )
 RUNS: Final = ("history", "workflows", "tasks")
 BY_PREFIX: Final = ("cached_replies", "blobs", "key_prefixes")
-NEWER: Final = ("cost_totals", "cost_labels", "limit_keys")
+NEWER: Final = ("cost_totals", "cost_labels")
 """A cluster below feature level 10 rejects these kinds."""
 CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs", *NEWER)
 

@@ -28,8 +28,6 @@ from coord.core.schedules.commands import DELETE as DELETE_SCHEDULE
 from coord.core.schedules.commands import DeleteSchedule
 from coord.core.scheduling.commands import DELETE_LIMIT, DeleteLimit
 from coord.core.scheduling.declarations import Declared, Key
-from coord.core.scheduling.limits.keys import erase_key
-from coord.core.scheduling.limits.limits import KeyName
 from coord.core.tasks.cache.entries import remove_entry
 from coord.core.tasks.cache.state import EntryKey
 from coord.core.tasks.commands.queues import DELETE_QUEUE, DeleteQueue
@@ -43,7 +41,7 @@ from coord.core.workflows.operations.definitions import DELETE_DEFINITION, Delet
 
 KEYS: Final = "key_prefixes"
 HISTORY: Final = "history"
-LEVEL_10_KINDS: Final = ("cost_totals", "cost_labels", "limit_keys")
+COSTS: Final = ("cost_totals", "cost_labels")
 RUNS: Final = ("tasks", "workflows", HISTORY)
 
 _PAGE_ROWS: Final = 500
@@ -55,16 +53,14 @@ _ERASED_REPLY: Final = Rejected(
 
 class Kind(NamedTuple):
     """`path` leads from `ErasureTables` to the table. `shape` has the types of a key's parts, which
-    follow the namespace if it is `scoped`. If it is `nested`, the namespace and the first part form
-    a name. `describe` returns None for a row that is of another kind or namespace, or already
-    erased. Runs have no `remove`."""
+    follow the namespace if it is `scoped`. `describe` returns None for a row that is of another
+    kind or namespace, or already erased. Runs have no `remove`."""
 
     path: str
     shape: tuple[type, ...]
     describe: Callable[[ErasureTables, Wanted, Any], Found | None]
     remove: Callable[[Context, ErasureTables, Any], None] | None = None
     scoped: bool = True
-    nested: bool = False
 
     def table(self, tables: ErasureTables) -> Table[Any, Any]:
         """Return the table with the records."""
@@ -73,16 +69,12 @@ class Kind(NamedTuple):
 
     def key(self, namespace: str, parts: tuple[Any, ...]) -> Any:
         """Return the key in the table."""
-        if self.nested:
-            return ((namespace, parts[0]), *parts[1:])
         if self.scoped:
             return (namespace, *parts)
         return parts if len(parts) > 1 else parts[0]
 
     def text(self, key: Any) -> str:
         """Return a key as requests carry it."""
-        if self.nested:
-            return key_text((key[0][1], *key[1:]))
         return key_text(key[int(self.scoped) :] if isinstance(key, tuple) else (key,))
 
 
@@ -91,9 +83,7 @@ def find_page(
 ) -> tuple[dict[str, Found], str]:
     """Return the next records by their keys, and the cursor for the rest."""
     low: Any = (wanted.namespace,) if kind.scoped else None
-    high: Any = (wanted.namespace + "\0",) if kind.scoped else None
-    if kind.nested:
-        low, high = (low,), (high,)
+    high = (wanted.namespace + "\0",) if kind.scoped else None
     if after is not None:
         low = kind.key(wanted.namespace, after)
     span = kind.table(tables).keys_between(low, high, inclusive=(False, False))
@@ -329,18 +319,6 @@ def _remove_limit(ctx: Context, tables: ErasureTables, name: Name) -> None:
     DELETE_LIMIT.handler(ctx, tables.tasks.scheduling, DeleteLimit(name[1]))
 
 
-def _limit_key(tables: ErasureTables, wanted: Wanted, name: KeyName) -> Found | None:
-    """A key is found once the erasure has cancelled the tasks that use it or wait for it."""
-    scheduling = tables.tasks.scheduling
-    if scheduling.limit_keys[name].in_use or name in scheduling.keys:
-        return None
-    return wanted.compare(name[0][1], [(name[1], name[2])])
-
-
-def _remove_limit_key(ctx: Context, tables: ErasureTables, name: KeyName) -> None:
-    erase_key(ctx, tables.tasks.scheduling, name)
-
-
 def _cost_totals(tables: ErasureTables, wanted: Wanted, key: RowKey) -> Found:
     labels = [label for label in tables.costs.rows[key].series.labels if label[1]]
     return wanted.compare(key[2], labels)._replace(mailbox=dict(labels).get(MAILBOX_LABEL, ""))
@@ -387,9 +365,6 @@ KINDS: Final[Mapping[str, Kind]] = {
     ),
     "type_catalogs": Kind("tasks.declared.catalogs", (str, str), _catalog, _remove_catalog),
     "limits": Kind("tasks.scheduling.limits", (str,), _named, _remove_limit),
-    "limit_keys": Kind(
-        "tasks.scheduling.limit_keys", (str, str, str), _limit_key, _remove_limit_key, nested=True
-    ),
     "cost_totals": Kind("costs.rows", (int, str, bytes), _cost_totals, _remove_cost_totals),
     "cost_labels": Kind("costs.labels", (str,), _cost_label, _remove_cost_label),
 }

@@ -345,18 +345,12 @@ async def test_what_workers_have_declared(
     assert ("type_catalogs" in tables) != selection.everything
 
 
-async def test_a_limit_forgets_the_erased_key(cluster: LocalCluster) -> None:
+async def test_erasing_a_person_does_not_refill_their_budget(cluster: LocalCluster) -> None:
     client = cluster.client
-    for name in "a", "b":
-        await client.limits.set(name, budget=LimitBudget(100), by="user")
-    for who in ANN, BOB, ANN:
-        await client.tasks.submit("q", b"", labels=who, limits={"a": 1, "b": 1})
-        (task,) = await client.tasks.claim(["q"])
-    await client.tasks.submit("q", b"", labels=ANN, limits={"a": 1})
-    await client.tasks.complete(task, charges={"a": 100, "b": 5})
-    await erase(cluster, "--label user=annika --label team=red")
-    assert [one.key for one in await client.limits.keys("a")] == ["annika", "bobby"]
+    await client.limits.set("model", budget=LimitBudget(100), by="user")
+    await client.tasks.submit("q", b"", labels=ANN, limits={"model": 1})
+    (task,) = await client.tasks.claim(["q"])
+    await client.tasks.complete(task, charges={"model": 100})
     await erase(cluster)
-    for name in "a", "b":
-        assert [one.key for one in await client.limits.keys(name)] == ["bobby"]
-    assert rows_with(cluster, "annika") == []
+    await client.tasks.submit("q", b"", labels=ANN, limits={"model": 1})
+    assert await client.tasks.claim(["q"]) == []

@@ -428,11 +428,6 @@ def _opens_at_ms(key: LimitKey, waiting: Key) -> int:
     return first_ms
 
 
-def erase_key(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
-    """Remove the record of a key that no task uses or waits for, with what it has spent."""
-    _forget(ctx, tables, tables.limit_keys.edit(name))
-
-
 def _forget(ctx: Context, tables: SchedulingTables, key: LimitKey) -> None:
     _arm(ctx, key, _NEVER)
     ctx.wall_timers.disarm(KEY_TIMER, key.name)
