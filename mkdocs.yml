@@ -29,6 +29,7 @@ nav:
       - guides/waits.md
       - guides/choosing.md
       - guides/chat.md
+      - guides/chat-agents.md
       - guides/costs.md
       - guides/testing.md
       - guides/production.md

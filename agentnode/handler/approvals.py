@@ -62,6 +62,7 @@ class Approval:
         self._origin = run.origin()
         self._key = ""  # of the request's entry, once that may exist
         self._is_withdrawn = False
+        self.reason = ""  # of the decision
 
     async def approve(
         self, name: str, value: Any, roles: Iterable[str], timeout_ms: Duration | None
@@ -93,7 +94,8 @@ class Approval:
             decided(approved=False, reason="The request timed out.")
             raise WaitTimeoutError(f"approval {name!r} timed out before it was decided")
         decision = json.loads(ended.outcome)
-        decided(approved=decision["approved"], reason=decision["reason"][:_REASON_CHARS])
+        self.reason = decision["reason"]
+        decided(approved=decision["approved"], reason=self.reason[:_REASON_CHARS])
         if not decision["approved"]:
             raise ApprovalRejectedError(name, decision["by"], decision["reason"])
         read = partial(content.as_recorded, request.outcome)

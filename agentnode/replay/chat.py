@@ -6,6 +6,7 @@ without polling."""
 
 from __future__ import annotations
 
+from contextvars import ContextVar
 from typing import Any, Final
 from weakref import WeakSet
 
@@ -17,6 +18,10 @@ from agentnode.replay.run import Run
 MARKER: Final = "$chat"
 _CHAT_LEVEL: Final = 9  # below it, children inherit no labels, so their output would be missing
 _RETENTION_MS: Final = days(14)
+_TEXT_CHARS: Final = 4_000  # in one marker, since a chunk of output has at most 64 KiB
+
+shows_reasoning: Final = ContextVar("shows_reasoning", default=False)
+"""Whether the agents that the caller runs show their models' reasoning to the user."""
 
 _turns: Final[WeakSet[Run]] = WeakSet()
 
@@ -42,6 +47,12 @@ def mark(run: Run, kind: str, **fields: Any) -> None:
     """Emit a marker if the run belongs to a chat turn."""
     if run.output is not None and is_in_chat(run.held.claim):
         run.output.emit({MARKER: kind, **fields})
+
+
+def mark_text(run: Run, kind: str, text: str, **fields: Any) -> None:
+    """Emit text of any length as markers."""
+    for start in range(0, len(text), _TEXT_CHARS):
+        mark(run, kind, **fields, text=text[start : start + _TEXT_CHARS])
 
 
 def child_retention_ms(run: Run) -> int:

@@ -19,6 +19,7 @@ import pydantic_core
 
 from agentnode import AsyncTaskContext, PermanentError, TaskContext, current_context
 from agentnode.handler.adapters import Describe, recorded_steps, with_input
+from agentnode.replay.chat import mark_text, shows_reasoning
 from coord.client.runs.inputs import bare_name
 
 _MAX_NAME_CHARS: Final = 200  # a key has at most 1,024 bytes
@@ -100,6 +101,11 @@ class AgentSteps:
         """Stream text of any length to the task's readers."""
         for start in range(0, len(text), _MAX_CHUNK_CHARS):
             self.ctx.emit(text[start : start + _MAX_CHUNK_CHARS])
+
+    def emit_reasoning(self, text: str) -> None:
+        """Stream the model's reasoning, if the run is in a chat that shows it."""
+        if shows_reasoning.get():
+            mark_text(self.ctx._run, "reasoning", text)
 
 
 def model_settings(given: Mapping[str, Any]) -> dict[str, Any]:

@@ -431,8 +431,6 @@ async def test_the_guide(cluster):
     async with page.lifespan(page.app):
         site = Site(name="ada:1", app=page.app, api="/chat/vercel")
         assert (await site.say("Hi")).shown == ["You said: Hi "]
-        await Site(page.shop).say("tea")
-        assert (await Site(page.shop).decide(True)).shown[-1] == "Your tea is on its way."
     assert (await cluster.client.topics.read("chat/chat/reply/ada:1")).messages
 
 

@@ -40,8 +40,13 @@ OPTIONAL = {
     "langchain-core": {
         "coord.integrations.langgraph",
         "coord.integrations.chat.frameworks.langgraph",
+        "coord.integrations.chat.frameworks.thread",
     },
-    "langgraph": {"coord.integrations.langgraph"},
+    "langgraph": {
+        "coord.integrations.langgraph",
+        "coord.integrations.chat.frameworks.langgraph",
+        "coord.integrations.chat.frameworks.thread",
+    },
     "mcp": {"coord.integrations.mcp"},
     "ormsgpack": {"coord.integrations.langgraph"},
     "openai": {"coord.integrations.openai_agents"},

@@ -68,6 +68,7 @@ async def send_mail(address: str) -> str:
     "topics": _BANK,
     "workflow-failures": "down = ()",
     "chat": _CHAT,
+    "chat-agents": _CHAT,
     "production": _CHAT,
     "costs": _OPENAI,
     "failed-runs": """

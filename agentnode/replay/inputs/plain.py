@@ -45,6 +45,12 @@ class TooLargeError(Exception):
     """An input exceeds a limit."""
 
 
+class Unrecorded(str):
+    """Encoded content that is stored elsewhere. As with bytes, only its size is recorded."""
+
+    __slots__ = ()
+
+
 def plain_copy(value: object) -> Any:
     """Return a copy that consists of JSON types. Raises TooLargeError."""
     return _Copier().copy(value)
@@ -124,7 +130,7 @@ def _simpler(value: Any) -> object:
 
 
 def _scalar(value: Any) -> object:
-    if isinstance(value, bytes | bytearray):
+    if isinstance(value, bytes | bytearray | Unrecorded):
         return f"<{len(value)} bytes>"
     if isinstance(value, _SCALARS):
         return pydantic_core.to_jsonable_python(value)

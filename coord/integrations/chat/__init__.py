@@ -4,8 +4,9 @@
 merges the output of a turn's tasks into `parts`, which `app` sends in one of the `protocols`."""
 
 from coord.integrations.chat.app import chat_app
+from coord.integrations.chat.drafts import Draft, emit_reasoning
 from coord.integrations.chat.task import chat_task
-from coord.integrations.chat.tools import call_tool
+from coord.integrations.chat.tools import browser_tool, call_tool
 from coord.integrations.chat.turn import Turn
 
-__all__ = ["Turn", "call_tool", "chat_app", "chat_task"]
+__all__ = ["Draft", "Turn", "browser_tool", "call_tool", "chat_app", "chat_task", "emit_reasoning"]

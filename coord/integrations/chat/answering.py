@@ -77,6 +77,7 @@ class Answering:
             earlier,
             files=own.files,
             _replaced=[Exchange(name, "", text) for name, text in found["replaced"]],
+            _read_previous=self._read_previous,
             _store_summary=self._store_summary,
         )
 
@@ -210,6 +211,14 @@ class Answering:
                 "the attachments of this turn are gone, because its conversation has expired or was"
                 " deleted"
             ) from None
+
+    async def _read_previous(self) -> list[Exchange]:
+        """Return the turn before this one, if any. This is not a step."""
+        if self._source or is_offline(self._ctx):
+            return []
+        conversation = await self._view()
+        await conversation.load()
+        return conversation.before(self._own)[-1:]
 
     async def _store_summary(self, text: str, through: str) -> None:
         async def store() -> int:

@@ -27,7 +27,7 @@ from coord.client import (
 from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.approvals import APPROVAL_SIGNAL, BYTES_MARK
 from coord.client.tasks.durable_reading import stored_output
-from coord.integrations.chat.folding import Fold
+from coord.integrations.chat.folding import BROWSER, Fold
 from coord.integrations.chat.parts import Part, omitted, to_json
 
 MAX_ANSWER_CHARS: Final = 4_000_000
@@ -152,9 +152,10 @@ class _Task(_Run):
         super().__init__(follower, task_id)
         self._fold = Fold(task_id)
         self._last: OutputChunk | None = None
+        self._is_final = follower.mode == "remains"
 
     def parts(self) -> Iterator[Part]:
-        yield from self._fold.parts()
+        yield from self._fold.parts(is_final=self._is_final)
         yield from super().parts()
 
     async def _read(self) -> None:
@@ -165,6 +166,7 @@ class _Task(_Run):
         if mode == "live":
             await self._take_all(tasks.stream(self._id, timeout_ms=_OUTAGE_MS))
             return
+        self._is_final |= task.finished
         await self._take_all(stored_output(self._client._core, self._id))
         if mode == "remains" and task.state is not TaskState.COMPLETED:
             with suppress(TimeoutError):
@@ -211,7 +213,8 @@ class _Task(_Run):
         if not entries or entries[0].signal != signal:  # an operator has discarded it
             return
         data = entries[0].outcome
-        is_listed = signal.split(":", 2)[2] in self._follower.viewer.approvals
+        name = signal.split(":", 2)[2]
+        is_listed = name in self._follower.viewer.approvals or name.startswith(BROWSER)
         if not is_listed or json.loads(entries[0].detail)["roles"] or data.startswith(BYTES_MARK):
             self._fold.ask_staff(signal)
         elif self._admit(len(data)):

@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 from base64 import b64encode
 from collections.abc import Iterable
-from typing import Any, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 Status = Literal["running", "completed", "stopped", "failed"]
+
+NO_RESULT: Final = "The turn ended before this call had a result."
+WITHHELD: Final = "withheld"  # the data that says that the user's message was not accepted
 
 
 class ChatError(Exception):
@@ -67,8 +70,7 @@ class Part(NamedTuple):
             return self
         if self.kind in ("text", "reasoning"):
             return self._replace(state="done")
-        error = "The turn ended before this call had a result."
-        return self._replace(state="failed", output=error, approval="")
+        return self._replace(state="failed", output=NO_RESULT, approval="")
 
     def record(self) -> dict[str, Any]:
         """Return the JSON data that is stored. Release 0.4.0 takes an unknown kind for a tool call,
@@ -103,6 +105,11 @@ class Exchange(NamedTuple):
     @property
     def asking(self) -> list[Part]:
         return [one for one in self.parts if one.state == "asking"]
+
+    @property
+    def is_withheld(self) -> bool:
+        """Whether later prompts leave this turn out."""
+        return any((one.kind, one.name) == ("data", WITHHELD) for one in self.parts)
 
     def answered(self, parts: Iterable[Part]) -> Exchange:
         """Return the turn with its task's output, which follows the notice of what it replaces."""

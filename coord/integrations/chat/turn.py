@@ -8,10 +8,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from agentnode import PermanentError
+from agentnode.replay.chat import shows_reasoning
 from coord.integrations.agent_steps import async_context
 from coord.integrations.chat.conversation import MAX_TEXT_CHARS
 from coord.integrations.chat.parts import Exchange, File, text_of
 from coord.integrations.chat.summaries import is_summary, summary_turn
+from coord.integrations.chat.tools import setting
 
 _FRAMEWORKS: Final = {
     "pydantic_ai": "pydantic_ai",
@@ -32,6 +34,9 @@ class Turn:
     files: Sequence[File] = field(default=(), kw_only=True)
     # The replaced turns, oldest first, with only their task IDs and the start of their text.
     _replaced: Sequence[Exchange] = field(default=(), repr=False, kw_only=True)
+    _read_previous: Callable[[], Awaitable[list[Exchange]]] | None = field(
+        default=None, repr=False, compare=False, kw_only=True
+    )
     _store_summary: Callable[[str, str], Awaitable[None]] | None = field(
         default=None, repr=False, compare=False, kw_only=True
     )
@@ -43,6 +48,10 @@ class Turn:
         OpenAI's Chat Completions."""
         own = {"role": "user", "content": content_of(self.text, self.files)}
         return [*_messages(self._earlier), own]
+
+    @property
+    def _all_files(self) -> list[File]:
+        return [*(file for one in self._earlier for file in one.files), *self.files]
 
     async def summarize(
         self, function: Callable[[list[dict[str, Any]]], Any], *, keep: int = 10
@@ -71,12 +80,12 @@ class Turn:
         await self._store_summary(text, through := old[-1].task_id)
         return replace(self, _earlier=[summary_turn(text, through), *self._earlier[len(old) :]])
 
-    async def run(self, agent: Any, **options: Any) -> Any:
+    async def run(self, agent: Any, *, show_reasoning: bool = False, **options: Any) -> Any:
         """Answer with an agent of Pydantic AI or the OpenAI Agents SDK, or with a compiled
         LangGraph graph. It gets the conversation, and the user gets its text, tool calls and
-        requests for approval.
+        requests for approval. With `show_reasoning`, the user also gets the model's reasoning.
 
-        The options and the result are those of `agent.run`, `run_agent` or `run_graph`.
+        The other options and the result are those of `agent.run`, `run_agent` or `run_graph`.
         """
         ctx = async_context("turn.run")
         if ctx is None:
@@ -84,7 +93,8 @@ class Turn:
         for kind in type(agent).__mro__:
             if name := _FRAMEWORKS.get(kind.__module__.partition(".")[0]):
                 glue = importlib.import_module(f"coord.integrations.chat.frameworks.{name}")
-                return await glue.run(ctx, agent, self._earlier, self.text, options)
+                with setting(shows_reasoning, show_reasoning):
+                    return await glue.run(ctx, agent, self, options)
         raise PermanentError(
             "turn.run takes an agent of Pydantic AI or the OpenAI Agents SDK, or a compiled"
             f" LangGraph graph, not {type(agent).__module__}.{type(agent).__name__}"
@@ -108,6 +118,8 @@ def content_of(text: str, files: Sequence[File]) -> str | list[dict[str, Any]]:
 def _messages(turns: Sequence[Exchange]) -> list[dict[str, Any]]:
     found = []
     for one in turns:
+        if one.is_withheld:
+            continue
         found.append({"role": "user", "content": content_of(one.text, one.files)})
         if answer := text_of(one.parts):
             found.append({"role": "assistant", "content": answer})

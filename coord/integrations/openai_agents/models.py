@@ -17,6 +17,7 @@ from coord.integrations.openai_agents.inputs import model_input
 from coord.integrations.openai_agents.run import Run, current_run, note_request_in_tool
 
 _RETRY_HEADERS: Final = ("retry-after", "retry-after-ms", "x-should-retry")
+_REASONING: Final = ("response.reasoning_summary_text.delta", "response.reasoning_text.delta")
 _FAILURES: Final = ("response.failed", "response.incomplete", "response.error", "error")
 
 
@@ -94,6 +95,8 @@ class JournaledModel(Model):
             async for event in events:
                 if event.type == "response.output_text.delta":
                     run.steps.emit(event.delta)
+                elif event.type in _REASONING:
+                    run.steps.emit_reasoning(event.delta)
                 elif event.type == "response.output_item.done":
                     items.append(event.item)
                 elif event.type == "response.completed":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 import re
+from abc import ABC, abstractmethod
 from datetime import timedelta
 from typing import Any, Final
 
@@ -24,6 +25,14 @@ from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _ORIGINAL: Final = "_coord_original"
 _UNKNOWN_TOOL: Final = re.compile(r"Tool (\S+) not found in agent ")
+
+
+class Audience(ABC):
+    """As the `stream` of a run, this may also change each agent that the run reaches."""
+
+    @abstractmethod
+    def adapt(self, agent: Any) -> None:
+        """Replace attributes of the run's own copy of an agent."""
 
 
 async def run_agent(
@@ -55,7 +64,9 @@ async def run_agent(
     config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
     _check_arguments(agent, input, session, config)
     run = Run(await AgentSteps.begin(ctx, agent.name, input), check_budgets(budget), stream)
-    durable = _JournaledAgents(run.steps).of(agent)
+    durable = _JournaledAgents(run.steps, stream if isinstance(stream, Audience) else None).of(
+        agent
+    )
     provider = JournaledProvider(config.model_provider)
     options["session"] = session
     options["run_config"] = dataclasses.replace(
@@ -121,8 +132,8 @@ def _journaled_model(model: Any) -> Any:
 class _JournaledAgents:
     """Copies of agents whose model and tool calls are steps. The originals are not changed."""
 
-    def __init__(self, steps: AgentSteps) -> None:
-        self._steps = steps
+    def __init__(self, steps: AgentSteps, audience: Audience | None) -> None:
+        self._steps, self._audience = steps, audience
         self._copies: dict[int, Any] = {}
 
     def of(self, agent: Any) -> Any:
@@ -130,6 +141,8 @@ class _JournaledAgents:
         if id(agent) in self._copies:  # handoffs may form a cycle
             return self._copies[id(agent)]
         durable = self._copies[id(agent)] = copy.copy(agent)
+        if self._audience is not None:
+            self._audience.adapt(durable)
 
         async def get_mcp_tools(context: Any) -> list[Any]:
             tools = await type(agent).get_mcp_tools(durable, context)
@@ -137,7 +150,7 @@ class _JournaledAgents:
 
         setattr(durable, _ORIGINAL, agent)
         durable.model = _journaled_model(agent.model)
-        durable.tools = [journaled_tool(tool, self._steps) for tool in agent.tools]
+        durable.tools = [journaled_tool(tool, self._steps) for tool in durable.tools]
         durable.get_mcp_tools = get_mcp_tools
         durable.handoffs = [self._handoff(one) for one in agent.handoffs]
         return durable

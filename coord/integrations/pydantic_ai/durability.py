@@ -23,7 +23,7 @@ from pydantic_ai.durable_exec import (
     replay_scope,
 )
 from pydantic_ai.exceptions import ApprovalRequired
-from pydantic_ai.messages import PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
+from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
 from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
@@ -253,7 +253,8 @@ def _emitting(inner: _EventHandler | None) -> _EventHandler:
         async def passed_on() -> AsyncIterator[Any]:
             async for event in events:
                 if (run := _run.get()) is not None:
-                    run.steps.emit(_text_of(event))
+                    run.steps.emit(_content_of(event, "text"))
+                    run.steps.emit_reasoning(_content_of(event, "thinking"))
                 yield event
 
         stream = passed_on()
@@ -265,9 +266,9 @@ def _emitting(inner: _EventHandler | None) -> _EventHandler:
     return handler
 
 
-def _text_of(event: Any) -> str:
-    if isinstance(event, PartStartEvent) and isinstance(event.part, TextPart):
+def _content_of(event: Any, kind: str) -> str:
+    if isinstance(event, PartStartEvent) and event.part.part_kind == kind:
         return event.part.content
-    if isinstance(event, PartDeltaEvent) and isinstance(event.delta, TextPartDelta):
-        return event.delta.content_delta
+    if isinstance(event, PartDeltaEvent) and event.delta.part_delta_kind == kind:
+        return event.delta.content_delta or ""
     return ""
