@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Literal, TypeVar, cast
 from weakref import WeakSet
@@ -24,15 +25,17 @@ from agentnode.sdk.receipts import check_takes_event, spec_of_event
 from coord.client import Client, CoordError, InvalidArgumentError
 from coord.client.owned.kinds import RECEIPTS
 from coord.client.topics.receipts import ReceiptedWrite, create_receipts
+from coord.common.ratelimit import LogLimiter
+from coord.integrations.bodies import BodyReader, RejectedError
 from coord.integrations.webhooks.actions import Action, Start, StartWithBody, perform
-from coord.integrations.webhooks.errors import RejectedError
-from coord.integrations.webhooks.events import Event, read_event, receipt_id
+from coord.integrations.webhooks.events import Event, is_too_deep, read_event, receipt_id
 from coord.integrations.webhooks.signatures import SCHEMES, keys_of
 
 _T = TypeVar("_T")
 
 _KEEP_MS: Final = (7 * 24 + 1) * 3_600_000
-_READ_S: Final = 30
+_MAX_BODY_BYTES: Final = {"github": 25 << 20}  # the others publish no maximum
+_DEFAULT_BODY_BYTES: Final = 1 << 20
 _WRITE_S: Final = 8  # GitHub waits for 10 s
 _SLACK_WRITE_S: Final = 2.5  # Slack waits for 3 s
 _INLINE_BYTES: Final = 128 << 10
@@ -45,6 +48,7 @@ _STATUSES: Final = {
     "IDEMPOTENCY_CONFLICT": 409,
     "TOO_LARGE": 413,
 }
+_DELIVERY_HEADERS: Final = ("x-github-delivery", "webhook-id", "svix-id")
 _HEADERS: Final = {405: {"allow": "POST"}, 503: {"retry-after": "5"}}
 
 Route = Callable[[Event], Action | Awaitable[Action | None] | None]
@@ -57,12 +61,13 @@ def webhook_app(
     secret: str | Sequence[str],
     name: str | None = None,
     agent: Agent | None = None,
-    max_body_bytes: int = 1 << 20,
+    max_body_bytes: int | None = None,
 ) -> ASGIApp:
     """Return an ASGI application that accepts a provider's signed POST requests.
 
     `task` is submitted with each event's body. In its place, a function can take the `Event` and
     return `Start`, `Send`, `Signal` or None. To rotate the `secret`, pass a list of both.
+    `max_body_bytes` defaults to 25 MiB for GitHub, and to 1 MiB for the others.
 
     Delivery IDs are kept for 7 days in the topic `webhook/NAME`. A function needs a `name`; for a
     task, it defaults to PROVIDER/QUEUE/TASK, and stays the same if the task is renamed with
@@ -84,11 +89,12 @@ def webhook_app(
         )
     if not name.isprintable() or len(name.encode()) > _MAX_NAME_BYTES:
         raise ValueError(f"name must be printable and at most {_MAX_NAME_BYTES} bytes: {name!r}")
-    if max_body_bytes < 1:
-        raise ValueError(f"max_body_bytes must be positive, not {max_body_bytes}")
+    if max_body_bytes is None:
+        max_body_bytes = _MAX_BODY_BYTES.get(provider, _DEFAULT_BODY_BYTES)
+    bodies = BodyReader(max_body_bytes)
     keys = keys_of(provider, secret)
     stored_name = cast("TaskFunction[..., Any]", task)._owners.add(owner) if owner else None
-    return _Endpoint(task, provider, keys, name, stored_name, agent, max_body_bytes)
+    return _Endpoint(task, provider, keys, name, stored_name, agent, bodies)
 
 
 class _Endpoint:
@@ -100,11 +106,12 @@ class _Endpoint:
         name: str,
         stored_name: StoredName | None,
         agent: Agent | None,
-        max_body_bytes: int,
+        bodies: BodyReader,
     ) -> None:
         self._target, self._provider, self._keys = target, provider, keys
         self._name, self._stored_name = name, stored_name
-        self._agent, self._max_body_bytes = agent, max_body_bytes
+        self._agent, self._bodies = agent, bodies
+        self._limiter = LogLimiter(time.monotonic)
         self._prepared: WeakSet[Client] = WeakSet()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -118,17 +125,33 @@ class _Endpoint:
         await response(scope, receive, send)
 
     async def _respond(self, request: Request) -> Response:
+        try:
+            found = await self._event_in(request)
+        except RejectedError as error:
+            self._log_refusal(request, error)
+            raise
+        if found is None:
+            return Response()
+        try:
+            return await self._accept(*found)
+        except (RecursionError, TypeError) as error:
+            if not await asyncio.to_thread(is_too_deep, found[0].data):
+                raise
+            raise self._failed(found[0], 400, "the body is nested too deeply", error) from None
+
+    async def _event_in(self, request: Request) -> tuple[Event, bytes] | None:
+        """Return the verified event and its JSON, or None for Slack's certificate check."""
         if request.method != "POST":
             raise RejectedError(405, "a webhook must be a POST request")
-        length = request.headers.get("content-length", "")
-        self._check_size(float(length) if length.isdecimal() else 0)
+        self._bodies.check_length(request.headers)
         if self._provider == "slack" and await self._is_certificate_check(request):
-            return Response()
-        signed, body = SCHEMES[self._provider](request.headers), await self._read(request)
+            return None
+        signed = SCHEMES[self._provider](request.headers)
+        body = await self._bodies.read(request.receive)
         await _compute(body, lambda: signed.verify(self._keys, body))
-        event, payload = await _compute(
-            body, lambda: read_event(self._provider, request.headers, body)
-        )
+        return await _compute(body, lambda: read_event(self._provider, request.headers, body))
+
+    async def _accept(self, event: Event, payload: bytes) -> Response:
         if (self._provider, event.type) == ("slack", "url_verification"):
             return JSONResponse({"challenge": event.data.get("challenge")})
         action = await self._action_for(event, payload)
@@ -140,26 +163,7 @@ class _Endpoint:
         """Slack does not sign these, so they get an empty response and cause nothing."""
         if "x-slack-signature" in request.headers:
             return False
-        return b"&ssl_check=1&" in b"&%s&" % await self._read(request)
-
-    def _check_size(self, size: float) -> None:
-        if size > self._max_body_bytes:
-            raise RejectedError(413, f"the body exceeds max_body_bytes ({self._max_body_bytes})")
-
-    async def _read(self, request: Request) -> bytes:
-        body = bytearray()
-        try:
-            async with asyncio.timeout(_READ_S):
-                while True:
-                    message = await request.receive()
-                    if message["type"] != "http.request":
-                        raise RejectedError(400, "the connection closed before the body ended")
-                    body += message.get("body", b"")
-                    self._check_size(len(body))
-                    if not message.get("more_body"):
-                        return bytes(body)
-        except TimeoutError:
-            raise RejectedError(408, f"the body did not arrive within {_READ_S} s") from None
+        return b"&ssl_check=1&" in b"&%s&" % await self._bodies.read(request.receive)
 
     async def _action_for(self, event: Event, payload: bytes) -> Action | StartWithBody | None:
         target = self._target
@@ -199,6 +203,9 @@ class _Endpoint:
             default = 422 if isinstance(error, InvalidArgumentError) else 503
             why = f"the cluster did not confirm the event ({error.reason}): see the server's log"
             raise self._failed(event, _STATUSES.get(error.reason, default), why, error) from None
+        except ValueError as error:  # such as a mailbox name that is made of the event's fields
+            why = "the action for the event is invalid: see the server's log"
+            raise self._failed(event, 422, why, error) from None
 
     async def _write(self, action: Action | StartWithBody, write: ReceiptedWrite) -> dict[str, str]:
         was_prepared = write.client in self._prepared
@@ -214,6 +221,19 @@ class _Endpoint:
                 raise
         self._prepared.discard(write.client)  # an operator has deleted the topic
         return await self._write(action, write)
+
+    def _log_refusal(self, request: Request, error: RejectedError) -> None:
+        """Anybody can cause these, so the lines of each status are rate-limited."""
+        delivery = next(filter(None, map(request.headers.get, _DELIVERY_HEADERS)), "")
+        self._limiter.log(
+            get_logger("coord.webhooks").warning,
+            "webhook refused",
+            kind=str(error.status),
+            topic=f"webhook/{self._name}",
+            delivery=ascii(delivery[:100])[1:-1],
+            status=error.status,
+            error=str(error),
+        )
 
     def _failed(self, event: Event, status: int, why: str, error: Exception) -> RejectedError:
         """Log the details, which the provider should not see."""

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from coord.client.serializer.surrogates import well_formed_json
-from coord.integrations.webhooks.errors import RejectedError
+from coord.integrations.bodies import RejectedError
 from coord.integrations.webhooks.signatures import standard_header
+
+_MAX_DEPTH: Final = 200
 
 
 @dataclass(frozen=True)
@@ -30,7 +33,7 @@ def read_event(provider: str, headers: Mapping[str, str], body: bytes) -> tuple[
     """Return the event of a request, and its data as JSON. Raises RejectedError."""
     try:
         payload = well_formed_json(_json_in(provider, headers, body))
-        data = json.loads(payload.decode())
+        data = json.loads(payload.decode(), parse_float=_finite, parse_constant=_finite)
     except (ValueError, RecursionError):
         raise RejectedError(400, "the body is not valid JSON in UTF-8") from None
     kind = _text(data, "type")
@@ -45,6 +48,15 @@ def read_event(provider: str, headers: Mapping[str, str], body: bytes) -> tuple[
         event_id = _text(data, "event_id") or hashlib.sha256(body).hexdigest()
         kind = _text(data, "event", "type") or kind or _text(data, "command")
     return Event(event_id, kind, data, headers, body), payload
+
+
+def is_too_deep(data: Any) -> bool:
+    """Return whether parsed JSON is nested so deeply that encoding it again may fail."""
+    level = [data]
+    for _ in range(_MAX_DEPTH):
+        containers = (one for one in level if isinstance(one, dict | list))
+        level = [x for one in containers for x in (one.values() if isinstance(one, dict) else one)]
+    return bool(level)
 
 
 def receipt_id(event: Event) -> str:
@@ -62,6 +74,13 @@ def _json_in(provider: str, headers: Mapping[str, str], body: bytes) -> bytes:
     pairs = parse_qsl(body.decode(), keep_blank_values=True, strict_parsing=True, errors="strict")
     form = dict(pairs)
     return (form["payload"] if "payload" in form else json.dumps(form)).encode()
+
+
+def _finite(number: str) -> float:
+    """Python's parser accepts NaN and 1e999, but no action could store them."""
+    if not math.isfinite(value := float(number)):
+        raise RejectedError(400, "the body is not valid JSON: a number is NaN or infinite")
+    return value
 
 
 def _text(data: Any, *path: str) -> str:

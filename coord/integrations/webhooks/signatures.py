@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from coord.integrations.webhooks.errors import RejectedError
+from coord.integrations.bodies import RejectedError
 
 _TOLERANCE_S: Final = 300
 

@@ -142,3 +142,8 @@ async def test_the_guide(monkeypatch):
         )
         assert await run.result() == 9
         assert await from_stripe("other") == {"status": "ignored"}
+        unrelated = await from_stripe("checkout.session.completed", client_reference_id=None)
+        thin = json.dumps({"id": "evt", "type": "v1.billing.meter.no_meter_found"})
+        headers = stripe(thin, SECRET, int(time.time()))
+        ignored = await post(guide.app, thin, headers, "/hooks/stripe")
+        assert unrelated == ignored.json() == {"status": "ignored"}

@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 import pytest
+import structlog
 
 from agentnode import Agent, Context, Debounce, key
 from coord.client import Client
+from coord.integrations import bodies
 from coord.integrations.webhooks import Send, Signal, Start, webhook_app
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
@@ -184,17 +186,71 @@ async def test_a_redelivery_does_not_supersede_a_newer_event(cluster):
 async def test_a_large_body(cluster, kind):
     shop, text = Shop(), "x" * 1_100_000
     target = await shop.target(cluster, kind)
-    assert (await deliver(endpoint(target), text)).status_code == 413
+    assert (await deliver(endpoint(target, max_body_bytes=1 << 20), text)).status_code == 413
     for status in "accepted", "duplicate":
-        response = await deliver(endpoint(target, max_body_bytes=2 << 20), text)
+        response = await deliver(endpoint(target), text)
         assert response.json()["status"] == status
     await cluster.advance(1)
     assert shop.seen == [text]
 
 
+@pytest.mark.slow
+async def test_the_largest_event_of_github(cluster):
+    shop, text = Shop(), "x" * 25_000_000
+    app = endpoint(await shop.target(cluster, "body"))
+    assert (await deliver(app, text)).json()["status"] == "accepted"
+    await cluster.advance(5)
+    assert [len(one) for one in shop.seen] == [len(text)]
+
+
+async def test_refusals_are_logged_within_a_limit(cluster):
+    app, headers = endpoint(print), github_headers(b"", "d\x1b7")
+    with structlog.testing.capture_logs() as lines:
+        for _ in range(50):
+            assert (await post(app, b"{}", headers)).status_code == 401
+        too_large = headers | {"content-length": str((25 << 20) + 1)}
+        assert (await post(app, b"", too_large)).status_code == 413
+    assert 1 < len(lines) < 25
+    assert [lines[-1][name] for name in ("event", "status", "delivery")] == [
+        "webhook refused",
+        413,
+        "d\\x1b7",
+    ]
+
+
+@pytest.mark.parametrize("kind", TARGETS)
+async def test_json_that_cannot_be_stored_is_no_server_error(cluster, kind):
+    app = endpoint(await Shop().target(cluster, kind))
+    for body in b'{"a": NaN}', b"[-Infinity]", b"[1e999]", b"9" * 5_000:
+        assert (await deliver(app, body)).status_code == 400
+    for depth in 300, 600, 900:
+        body = b"[" * depth + b"]" * depth
+        assert (await deliver(app, body, str(depth))).status_code in (200, 400, 422)
+
+
+async def test_a_field_that_is_no_mailbox_name_is_refused(cluster):
+    app = endpoint(lambda event: Send(event.data, 1))
+    assert (await deliver(app, "")).status_code == 422
+
+
+async def test_stalled_uploads_share_their_memory_and_lock_nobody_out(cluster, monkeypatch):
+    monkeypatch.setattr(bodies, "_BUFFERED_BYTES", 1_000)
+    app = endpoint(lambda _: None, max_body_bytes=400)
+
+    async def stalled():
+        yield b"x" * 250
+        await asyncio.sleep(5)
+
+    uploads = asyncio.gather(*[post(app, stalled(), github_headers(b"", "d")) for _ in range(20)])
+    await cluster.advance(1)
+    assert (await deliver(app, "x" * 100)).status_code == 200
+    assert Counter(one.status_code for one in await uploads) == {503: 17, 401: 3}
+    assert (await deliver(app, "x" * 390)).status_code == 200
+
+
 async def test_bad_requests_reach_no_route(cluster):
     events = []
-    app = endpoint(events.append)
+    app = endpoint(events.append, max_body_bytes=1 << 20)
 
     async def endless(pause_s):
         while True:
