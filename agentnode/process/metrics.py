@@ -10,9 +10,10 @@ from typing import Final
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
-from prometheus_client.exposition import make_wsgi_app, start_http_server
+from prometheus_client.exposition import make_wsgi_app
 
 from agentnode.base.held import HeldTask
+from agentnode.process.probe_server import serve_in_thread
 from agentnode.worker.settlement import Ending
 from agentnode.worker.worker import Worker
 
@@ -62,8 +63,7 @@ class WorkerMetrics:
 
     def serve(self, host: str, port: int) -> None:
         """Answer scrapes until the process exits. Raises OSError."""
-        server, _ = start_http_server(port, host, self._registry)
-        server.set_app(self._respond)
+        serve_in_thread(host, port, self._respond)
 
     def _respond(self, request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
         path = request["PATH_INFO"]

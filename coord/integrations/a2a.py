@@ -22,6 +22,7 @@ import zstandard
 
 from coord.client import Client, Compare, Delete, Fence, Put, RevisionError, Watch, prefix_end
 from coord.client.durations import Duration, to_ms
+from coord.integrations.bodies import RequestLimits
 from coord.integrations.connection import Connection
 from coord.integrations.frameworks import requires
 from coord.integrations.keys import check_prefix, names_in, path, scan
@@ -48,7 +49,7 @@ with requires("a2a", {"a2a-sdk": "1.4"}):
     from a2a.utils.errors import InternalError, InvalidParamsError
     from a2a.utils.proto_utils import to_stream_response
 
-__all__ = ["CoordEventStream", "CoordRequestHandler", "CoordTaskStore"]
+__all__ = ["CoordEventStream", "CoordRequestHandler", "CoordTaskStore", "RequestLimits"]
 
 MAX_TASK_BYTES: Final = 3 * 1024 * 1024  # with its event, it must fit in one request
 _PART_BYTES: Final = 1024 * 1024

@@ -11,14 +11,18 @@ from starlette.requests import Request
 
 from coord.client import Client
 from coord.client.transport.errors import (
+    InvalidArgumentError,
     OutcomeUnknownError,
     PermissionDeniedError,
     UnauthenticatedError,
 )
+from coord.common.json_counts import has_more_than
 from coord.web.context import web_of
 from coord.web.events import Reader, disconnected, shutting_down
 
 NAMESPACE_HEADER: Final = "Coord-Namespace"
+MAX_CONTAINERS: Final = 500_000  # parsing them takes up to 100 MB
+_CHEAP_BYTES: Final = 64 * 1024
 
 T = TypeVar("T")
 
@@ -44,6 +48,33 @@ def reader_of(request: Request) -> Reader:
         raise UnauthenticatedError(message, "UNAUTHENTICATED")
     namespace = request.query_params.get("namespace") or request.headers.get(NAMESPACE_HEADER, "")
     return Reader(token, namespace)
+
+
+async def json_body(request: Request, *, is_public: bool) -> bytes:
+    """Return a request's body if its caller may have it parsed. The cluster checks credentials only
+    after that, so for a large body they are checked here first. Raises CoordError."""
+    body, web = await request.body(), web_of(request)
+    if len(body) <= _CHEAP_BYTES:
+        return body
+    if is_public:
+        raise InvalidArgumentError(
+            f"the body of a method that needs no credentials is limited to {_CHEAP_BYTES} bytes",
+            "TOO_LARGE",
+        )
+    reader = reader_of(request)
+    if not ((web.settings.secured or reader.token) and await web.clients.user_of(*reader)):
+        await asyncio.to_thread(check_anonymous_json, body)
+    return body
+
+
+def check_anonymous_json(text: bytes) -> None:
+    """Refuse JSON that would take too much memory to parse for a caller without credentials."""
+    if has_more_than(MAX_CONTAINERS, b"[{", text):
+        raise InvalidArgumentError(
+            f"JSON without credentials is limited to {MAX_CONTAINERS} arrays and objects; send a"
+            " larger value in its _base64 field of the HTTP API",
+            "TOO_LARGE",
+        )
 
 
 def check_writable(request: Request) -> None:

@@ -10,13 +10,15 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from coord.integrations.bodies import RequestLimits
+
 _LOCAL_HOSTS: Final = ("127.0.0.1", "localhost", "[::1]")
 
 
 def http_app(server: Any, *, secret: str = "") -> ASGIApp:
     """Return an ASGI application that serves `/mcp`. With `secret`, requests must present it as
-    their bearer token. Without one, only requests for localhost are served. Requests from web pages
-    are always refused."""
+    their bearer token. Without one, only requests for localhost are served, within
+    `RequestLimits`. Requests from web pages are always refused."""
     security = TransportSecuritySettings(
         allowed_hosts=[f"{host}{port}" for host in _LOCAL_HOSTS for port in ("", ":*")],
         validate_host=not secret,
@@ -24,6 +26,8 @@ def http_app(server: Any, *, secret: str = "") -> ASGIApp:
     app = server.streamable_http_app(
         stateless_http=True, json_response=True, transport_security=security
     )
+    if not secret:
+        app = RequestLimits(app)
 
     async def guarded(scope: Scope, receive: Receive, send: Send) -> None:
         if secret and scope["type"] != "lifespan" and not _presents(Headers(scope=scope), secret):

@@ -62,6 +62,9 @@ _LOOK_FOR_S: Final = 0.5  # the least time that a node waits for an unknown toke
 _MAX_USUAL_AGE_MS: Final = 3_000  # of the state of a node that hears from a leader
 _LOOK_AGAIN_S: Final = 0.02
 _MAX_WAITING: Final = 256  # callers with unknown tokens
+_PLACE_BYTES: Final = (
+    256 * 1024
+)  # a waiting call holds its request, so a large one counts as several
 _MAX_REMEMBERED: Final = 4_096
 _FAILURES: Final = 20  # wrong credentials that a connection may show at once
 _FAILURES_PER_S: Final = 0.2
@@ -218,13 +221,13 @@ class Authenticator:
 
     @contextmanager
     def _waiting_place(self, call: Call) -> Iterator[None]:
-        connection = call.connection
-        if not self._waiting.try_take(connection, 1):
+        connection, places = call.connection, 1 + len(call.raw) // _PLACE_BYTES
+        if not self._waiting.try_take(connection, places):
             raise errors.busy(int(_LOOK_FOR_S * 1_000))
         try:
             yield
         finally:
-            self._waiting.give_back(connection, 1)
+            self._waiting.give_back(connection, places)
 
     def _of_certificate(self, call: Call) -> Caller | Awaitable[Caller]:
         pem = call.certificate

@@ -42,6 +42,7 @@ _LOOK_AGAIN_S: Final = 0.05
 _MAX_LOOK_AGAIN_S: Final = 0.5
 # The maximum number of calls in progress on one node, including those that wait for something.
 MAX_OPEN_CALLS: Final = 65_536
+_MAX_PUBLIC_BYTES: Final = 64 * 1024  # of a request that needs no credentials, such as a login
 _COUNTED_ANSWER_BYTES: Final = 4_096  # smaller unary responses are not counted
 
 Interceptor = Callable[[str, Call], Awaitable[None] | None]
@@ -223,10 +224,10 @@ class Dispatcher(grpc.GenericRpcHandler):
         if self._closing:
             raise errors.shutting_down()
         # A message is a part of a larger one that was received, so it is within the limit.
-        if call.message is None and len(call.raw) > self.max_message_bytes:
+        limit = _MAX_PUBLIC_BYTES if method.public else self.max_message_bytes
+        if call.message is None and len(call.raw) > limit:
             like_etcd = method.path.startswith(_ETCD_PATHS)
-            size = len(call.raw)
-            raise errors.message_too_large(size, self.max_message_bytes, like_etcd=like_etcd)
+            raise errors.message_too_large(len(call.raw), limit, like_etcd=like_etcd)
         call.path = method.path
         if not call.on_stream:
             found = self._authenticate(call, public=method.public)

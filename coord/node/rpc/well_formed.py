@@ -14,6 +14,7 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 _NOT_WELL_FORMED = "the request is not a valid message for this method"
+_MAX_BYTES = 1_024  # a request has only a name, and the health service remembers watched ones
 
 
 class WellFormed:
@@ -42,7 +43,11 @@ class _Handlers(grpc.GenericRpcHandler):
 
 
 def _wrapped(handler: Any) -> Any:
-    decode: Callable[[bytes], Any] = handler.request_deserializer
+    def decode(raw: bytes) -> Any:
+        if len(raw) > _MAX_BYTES:
+            raise DecodeError
+        return handler.request_deserializer(raw)
+
     encode = handler.response_serializer
     if handler.stream_stream is not None:
 

@@ -29,7 +29,7 @@ from coord.web.api.json_reader import read_message
 from coord.web.api.json_writer import write_message
 from coord.web.api.large_values import Downloads, uploaded
 from coord.web.api.methods import ApiMethod
-from coord.web.callers import check_writable, client_for, login_client, while_connected
+from coord.web.callers import check_writable, client_for, json_body, login_client, while_connected
 from coord.web.context import web_of
 from coord.web.errors import invalid
 
@@ -55,7 +55,7 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
     """Return the response to a POST of a method. Raises CoordError."""
     if not (method.reads or method.public):
         check_writable(request)
-    body = await request.body()
+    body = await json_body(request, is_public=method.public)
     message = await converted(len(body), partial(read_message, body, method.call.request))
     if (key := request.headers.get(idempotency.HEADER)) is not None:
         idempotency.apply_key(method, message, key)

@@ -41,7 +41,9 @@ _CHUNK_FORMATS: Final = {
 M = TypeVar("M", bound=Message)
 
 
-def read_message(body: bytes, kind: type[M], *, ignore_unknown: bool = False) -> M:
+def read_message(
+    body: bytes, kind: type[M], *, ignore_unknown: bool = False, max_fields: int = MAX_FIELDS
+) -> M:
     """Return the message in a request body. An empty body is an empty message. Raises
     InvalidArgumentError."""
     message, text = kind(), _text_of(body)
@@ -50,8 +52,15 @@ def read_message(body: bytes, kind: type[M], *, ignore_unknown: bool = False) ->
             pydantic_core.from_json(text, allow_inf_nan=False, cache_strings=False)
         except ValueError as error:
             raise _not_json(str(error)) from None
-        _Reader(text, ignore_unknown).message(message, "", 0)
+        _Reader(text, ignore_unknown, max_fields).message(message, "", 0)
     return message
+
+
+def read_messages(body: bytes, kind: type[M], limit: int) -> list[M]:
+    """Return up to `limit` messages, without their unknown fields. They share `MAX_FIELDS`."""
+    documents = split_documents(body, limit)
+    share = MAX_FIELDS // (len(documents) or 1)
+    return [read_message(one, kind, ignore_unknown=True, max_fields=share) for one in documents]
 
 
 def split_documents(body: bytes, limit: int) -> list[bytes]:
@@ -74,11 +83,11 @@ class _Reader:
     """A position in a valid JSON text. Each method reads one JSON value, whose place in the request
     is `path`."""
 
-    def __init__(self, text: str, ignore_unknown: bool) -> None:
+    def __init__(self, text: str, ignore_unknown: bool, max_fields: int) -> None:
         self._text = text
         self._at = 0
         self._ignore_unknown = ignore_unknown
-        self._fields_left = MAX_FIELDS
+        self._max_fields = self._fields_left = max_fields
 
     def message(self, message: Any, path: str, depth: int) -> None:
         if depth > MAX_MESSAGE_DEPTH:
@@ -166,7 +175,7 @@ class _Reader:
         while self._text[self._at] != brackets[1]:
             self._fields_left -= 1
             if self._fields_left < 0:
-                raise _too_large(f"the request has more than {MAX_FIELDS} fields")
+                raise _too_large(f"the request has more than {self._max_fields} fields")
             yield
             if self._text[self._at] == ",":
                 self._step()

@@ -14,6 +14,7 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 
 from coord.client import CallerIdentity, Client
+from coord.web.callers import check_anonymous_json
 from coord.web.context import web_of
 from coord.web.dashboard.forms import MAX_FIELDS, parse_form
 
@@ -141,6 +142,8 @@ class Visit:
     def json(self, name: str) -> bytes:
         """Return a field that contains JSON, exactly as it was typed, or b"" if it is empty."""
         text = self.text(name).strip()
+        if self.identity is None:
+            check_anonymous_json(text.encode())
         try:
             if text:
                 json.loads(text, parse_constant=_not_json)

@@ -15,10 +15,17 @@ from starlette.types import Receive, Scope, Send
 
 from coord.client.transport.errors import CoordError, UnimplementedError
 from coord.web.api.calls import converted, json_response
-from coord.web.api.json_reader import read_message, split_documents
+from coord.web.api.json_reader import read_message, read_messages
 from coord.web.api.methods import client_method
 from coord.web.api.operations import reach_a_node
-from coord.web.callers import check_writable, client_for, login_client, reader_of, while_connected
+from coord.web.callers import (
+    check_writable,
+    client_for,
+    json_body,
+    login_client,
+    reader_of,
+    while_connected,
+)
 from coord.web.context import web_of
 from coord.web.errors import invalid
 from coord.web.etcd import streams
@@ -108,17 +115,16 @@ async def _serve(request: Request) -> Response:
     path, kind = METHODS[name]
     if kind not in _CHANGE_NOTHING:
         check_writable(request)
-    method, body = client_method(path), await request.body()
-    read = partial(read_message, kind=method.request, ignore_unknown=True)
+    method, body = client_method(path), await json_body(request, is_public=kind is Kind.LOGIN)
     if kind in _STREAMS:
-        messages = await converted(
-            len(body), lambda: [read(one) for one in split_documents(body, _MAX_STREAMED_REQUESTS)]
-        )
+        read_all = partial(read_messages, body, method.request, _MAX_STREAMED_REQUESTS)
+        messages = await converted(len(body), read_all)
         if not messages or (kind is Kind.OBSERVE and len(messages) > 1):
             raise invalid("the body must contain the request, as JSON")
         results = _results(request, method, kind, messages)
         return ResultStream(web_of(request).streams, results, reader_of(request))
-    reply = await _call(request, method, kind, await converted(len(body), partial(read, body)))
+    read = partial(read_message, body, method.request, ignore_unknown=True)
+    reply = await _call(request, method, kind, await converted(len(body), read))
     return json_response(await converted(reply.ByteSize(), partial(message_json, reply)))
 
 

@@ -213,6 +213,15 @@ async def test_a_shutdown_ends_a_subscription_with_an_error() -> None:
             await anext(events)
 
 
+async def test_the_guide_refuses_a_costly_request_before_parsing(cluster: LocalCluster) -> None:
+    guide = Page("guides/frameworks/mcp.md", "Replicate an A2A server").module()
+    transport = httpx.ASGITransport(guide.create_app(cluster.client, "http://test"))
+    parts = "[" + "{}," * 100_000 + "{}]"
+    async with httpx.AsyncClient(transport=transport, base_url="http://test") as http:
+        for body, status in (parts, 413), (parts.encode("utf-16"), 400), (" " * (6 << 20), 413):
+            assert (await http.post("/", content=body)).status_code == status
+
+
 @pytest.mark.long
 @pytest.mark.integration
 async def test_two_replicas_serve_through_a_leader_kill(tmp_path: Path) -> None:

@@ -218,7 +218,9 @@ async def test_http_checks_the_secret_the_origin_and_the_host(
             (await http.post(f"{url}/mcp", json=request, headers=one)).status_code
             for one in attempts
         ]
+        many = await http.post(f"{url}/mcp", json=request | {"params": {"a": [0] * 30_000}})
     assert found == statuses
+    assert many.status_code == (401 if secret else 413)
 
 
 @pytest.mark.parametrize(
