@@ -40,7 +40,7 @@ async def until_shutdown(source: AsyncGenerator[Item]) -> AsyncGenerator[Item]:
             waiting.reschedule(0)
         is_stopping = True
 
-    with _on_shutdown(stop):
+    with on_shutdown(stop):
         async with aclosing(source):
             while not is_stopping:
                 try:
@@ -59,7 +59,7 @@ async def until_shutdown(source: AsyncGenerator[Item]) -> AsyncGenerator[Item]:
 
 
 @contextmanager
-def _on_shutdown(callback: Callable[[], None]) -> Iterator[None]:
+def on_shutdown(callback: Callable[[], None]) -> Iterator[None]:
     """Call `callback`, possibly several times, if the server shuts down while the block runs."""
     loop = asyncio.get_running_loop()
     if (watcher := _watchers.get(loop)) is None:

@@ -20,7 +20,7 @@ from scripts.lib.fuzz_targets import TARGETS
         ("backups", "node.recovery.verify.ValueDamagedError", KeyError, "value .* is damaged"),
         ("runs", "client.runs.files._content", lambda one: one["run"], "run|subscript|indices"),
         ("json", "web.api.json_reader._integer", lambda value, *_: int(value), "invalid literal"),
-        ("forms", "web.dashboard.forms.unquote_to_bytes", lambda part: part, "^$"),
+        ("forms", "web.dashboard.forms._unescaped", lambda part: part, "^$"),
         ("cron", "common.cron._check_fields", lambda *_: None, "index out of range"),
         ("payloads", "core.tasks.declared.arguments.validate_name", lambda *_, **__: None, r"^'"),
     ],

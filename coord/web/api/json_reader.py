@@ -42,7 +42,7 @@ M = TypeVar("M", bound=Message)
 
 
 def read_message(
-    body: bytes, kind: type[M], *, ignore_unknown: bool = False, max_fields: int = MAX_FIELDS
+    body: bytes, kind: type[M], *, ignore_unknown: bool = False, max_fields: int = 0
 ) -> M:
     """Return the message in a request body. An empty body is an empty message. Raises
     InvalidArgumentError."""
@@ -52,7 +52,7 @@ def read_message(
             pydantic_core.from_json(text, allow_inf_nan=False, cache_strings=False)
         except ValueError as error:
             raise _not_json(str(error)) from None
-        _Reader(text, ignore_unknown, max_fields).message(message, "", 0)
+        _Reader(text, ignore_unknown, max_fields or MAX_FIELDS).message(message, "", 0)
     return message
 
 

@@ -223,6 +223,33 @@ async def test_http_checks_the_secret_the_origin_and_the_host(
     assert many.status_code == (401 if secret else 413)
 
 
+async def test_a_subscription_and_a_wait_end_when_the_server_shuts_down() -> None:
+    def post(url: str, method: str, **params: Any) -> httpx.Request:
+        version = "2026-07-28"
+        params["_meta"] = {
+            "io.modelcontextprotocol/protocolVersion": version,
+            "io.modelcontextprotocol/clientCapabilities": {},
+        }
+        headers = {"mcp-protocol-version": version, "mcp-method": method}
+        headers |= {"mcp-name": params["name"]} if "name" in params else {}
+        body = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+        return http.build_request("POST", f"{url}/mcp", json=body, headers=headers)
+
+    async with (
+        local_node() as node,
+        Client(node.address) as client,
+        httpx.AsyncClient(trust_env=False, verify=False, timeout=60) as http,
+    ):
+        arguments = {"id": (await client.tasks.submit("q")).task_id, "wait_ms": 600_000}
+        async with served(lambda _: http_app(create_server(client))) as url:
+            wait = post(url, "tools/call", name="wait", arguments=arguments)
+            waiting = asyncio.create_task(http.send(wait))
+            listen = post(url, "subscriptions/listen", notifications={"toolsListChanged": True})
+            listening = await http.send(listen, stream=True)
+        assert b"acknowledged" in await listening.aread()
+        assert (await waiting).status_code == 503
+
+
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
