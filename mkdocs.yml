@@ -30,6 +30,7 @@ nav:
       - guides/choosing.md
       - guides/chat.md
       - guides/chat-agents.md
+      - guides/chat-front-ends.md
       - guides/costs.md
       - guides/testing.md
       - guides/production.md

@@ -431,6 +431,8 @@ async def test_the_guide(cluster):
     async with page.lifespan(page.app):
         site = Site(name="ada:1", app=page.app, api="/chat/vercel")
         assert (await site.say("Hi")).shown == ["You said: Hi "]
+        answers = [(await Site(page.remember).say(str(one))).shown for one in range(16)]
+        assert answers[-2:] == [["I have 29 messages."], ["I have 22 messages."]]
     assert (await cluster.client.topics.read("chat/chat/reply/ada:1")).messages
 
 

@@ -1,42 +1,41 @@
-"""The HTTP endpoint. It keeps no state, so any process can serve any request."""
+"""The HTTP endpoint. Conversations are in the cluster, so any process can serve any request."""
 
 from __future__ import annotations
 
 import asyncio
 import inspect
 import logging
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from contextlib import aclosing, closing
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing
 from functools import partial
 from typing import Any, Final
+from urllib.parse import quote
 
 from starlette.applications import Starlette
 from starlette.requests import Request
-from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
-from starlette.types import Receive, Scope, Send
 
 from agentnode.base.outcome import HeldBackError
 from agentnode.sdk.function import TaskFunction
 from coord.client import CoordError
 from coord.integrations.chat import posting
 from coord.integrations.chat.body import Body, BodyLimits
-from coord.integrations.chat.conversation import ChatError, Conversation, check_id
-from coord.integrations.chat.parts import Exchange
+from coord.integrations.chat.conversation import Conversation, Decision, check_id
+from coord.integrations.chat.page_loads import PageLoads
+from coord.integrations.chat.parts import ChatError, Exchange
 from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.chat.protocols.base import Post, Protocol
 from coord.integrations.chat.protocols.vercel import Vercel
+from coord.integrations.chat.records import MAX_PAGE_TURNS
+from coord.integrations.chat.streaming import PRIVATE, UNAVAILABLE, TurnStream
 from coord.integrations.chat.task import Chat
-from coord.integrations.shutdown import ShutdownError, until_shutdown
 
 Authorize = Callable[[Request, str], Awaitable[str | bool | None] | str | bool | None]
 Labels = Callable[[Request, str], Awaitable[Mapping[str, str]] | Mapping[str, str]]
 
 MAX_BODY_BYTES: Final = 16 * 1024 * 1024  # clients post the whole conversation
-_PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
-_KEEP_ALIVE: Final = ":\n\n"  # proxies close idle connections
-_UNAVAILABLE: Final = "The chat is unavailable. Send the request again."
-_RESTARTING: Final = "The server is restarting. Reconnect to get the rest of the answer."
+_CURSOR: Final = "chat-cursor"
 
 _logger = logging.getLogger("coord.integrations.chat")
 
@@ -73,13 +72,15 @@ def chat_app(
     if not isinstance(max_body_bytes, int) or max_body_bytes < 1:
         raise ValueError(f"max_body_bytes must be a positive integer, not {max_body_bytes!r}")
     limits, routes = BodyLimits(max_body_bytes), []
-    for path, protocol in (("/vercel", Vercel), ("/ag-ui", AgUi)):
+    for protocol in (Vercel, AgUi):
+        path = protocol.path
         endpoint = _Endpoint(task, chat, authorize, labels, limits, protocol)
         routes += [
             Route(path, endpoint.post, methods=["POST"]),
             Route(path + "/{id}", endpoint.messages),
             Route(path + "/{id}/stream", endpoint.resume),
             Route(path + "/{id}/stream", endpoint.stop, methods=["DELETE"]),
+            Route(path + "/{id}/files/{file}", endpoint.file),
         ]
     handlers: dict[Any, Any] = dict.fromkeys(
         (ChatError, CoordError, HeldBackError), _error_response
@@ -99,43 +100,80 @@ class _Endpoint:
     ) -> None:
         self._task, self._chat, self._authorize, self._protocol = task, chat, authorize, protocol
         self._labels, self._limits = labels, limits
+        self._loads = PageLoads()
 
     async def post(self, request: Request) -> Response:
-        """Start a turn, or answer its approvals. A repeated request only streams the turn again."""
+        """Start a turn, or answer what it asks. A repeated request only streams the turn again."""
         with closing(Body(request, self._limits)) as body:
             name = await body.find(self._protocol.id_field)
             user = await self._user(request, name)
-            post = self._protocol.parse(name, await body.read(self._protocol.request))
-        conversation = await self._conversation(name)
-        if post.message_id is None:
-            turn = _latest(conversation)
-        else:
-            message = posting.Message(post.message_id, post.text)
-            if post.is_regeneration:
-                message = message._replace(intent="regenerate")
-            task_for = partial(self._task_for, request, user)
-            turn = await posting.post(conversation, message, user, task_for)
-        if post.decisions:
-            await conversation.decide(post.decisions, user)
-        return _Stream(self._protocol(post), conversation, turn)
+            post, message = self._protocol.parse(name, await body.read(self._protocol.request))
+            protocol = self._protocol(post, self._files_url(request, name))
+            conversation = await self._conversation(name)
+            await conversation.extend(protocol.resent_turns)
+            if message is None:
+                turn = _latest(conversation)
+            else:
+                if protocol.asks_again(message.id, conversation.turns):
+                    message = message._replace(intent="regenerate")
+                task_for = partial(self._task_for, request, user)
+                turn = await posting.post(conversation, message, user, task_for)
+        if decisions := [*post.decisions, *await _results(conversation, post)]:
+            await conversation.decide(decisions, user)
+        return TurnStream(protocol, conversation, turn)
 
     async def messages(self, request: Request) -> Response:
-        conversation, _ = await self._open(request, request.path_params["id"])
-        turns, _ = await conversation.page()
-        return JSONResponse(self._protocol.messages(turns), headers=_PRIVATE)
+        """Return the newest turns, or those before a cursor."""
+        conversation, user = await self._open(request, request.path_params["id"])
+        before = request.query_params.get("before", "")
+        try:
+            limit = int(request.query_params.get("limit", MAX_PAGE_TURNS))
+        except ValueError:
+            raise ChatError(400, "The limit must be a number of turns.") from None
+        turns, cursor = await conversation.page(limit, before)
+        if turns and not before and self._protocol is Vercel:
+            self._loads.add((conversation.name, user), turns[-1])
+        headers = {_CURSOR: cursor, "access-control-expose-headers": _CURSOR} if cursor else {}
+        messages = self._protocol.messages(turns, self._files_url(request, conversation.name))
+        return JSONResponse(messages, headers={**PRIVATE, **headers})
 
     async def resume(self, request: Request) -> Response:
-        """Stream the last turn even if it has finished, because the caller may lack its end."""
+        """Stream the last turn even if it has finished, unless the caller has its end."""
+        conversation, user = await self._open(request, request.path_params["id"])
+        turn = _latest(conversation)
+        if turn is None or self._loads.has((conversation.name, user), turn):
+            return Response(status_code=204, headers=PRIVATE)
+        post = Post(conversation.name, unfinished=None, is_page_load=True)
+        protocol = self._protocol(post, self._files_url(request, conversation.name))
+        await conversation.extend(protocol.resent_turns)
+        return TurnStream(protocol, conversation, turn)
+
+    async def file(self, request: Request) -> Response:
+        """Return an attachment. Its type was checked against its data when it was stored."""
         conversation, _ = await self._open(request, request.path_params["id"])
-        if (turn := _latest(conversation)) is None:
-            return Response(status_code=204, headers=_PRIVATE)
-        post = Post(conversation.name, unfinished={one.task_id for one in conversation.running})
-        return _Stream(self._protocol(post), conversation, turn)
+        file = await conversation.file(request.path_params["file"])
+        name = f"; filename*=UTF-8''{quote(file.name, safe='')}" if file.name else ""
+        headers = {
+            **PRIVATE,
+            "content-disposition": f"inline{name}",
+            "x-content-type-options": "nosniff",
+        }
+        if file.media_type != "application/pdf":  # the policy would block a browser's PDF viewer
+            headers["content-security-policy"] = "default-src 'none'; sandbox"
+        return Response(file.data, headers=headers, media_type=file.media_type)
 
     async def stop(self, request: Request) -> Response:
         conversation, _ = await self._open(request, request.path_params["id"])
         await conversation.stop(*conversation.running)
         return Response(status_code=204)
+
+    def _files_url(self, request: Request, name: str) -> str:
+        """A proxy may hide the public host name, so only a page of another origin gets one."""
+        root = quote(request.scope.get("root_path", ""))
+        path = f"{root}{self._protocol.path}/{quote(name, safe='')}/files/"
+        if request.headers.get("sec-fetch-site") in ("same-site", "cross-site"):
+            return f"{request.url.scheme}://{request.url.netloc}{path}"
+        return path
 
     async def _open(self, request: Request, name: str) -> tuple[Conversation, str]:
         user = await self._user(request, name)
@@ -169,63 +207,23 @@ async def _call(callback: Callable[..., Any], *arguments: Any) -> Any:
     return await result if inspect.isawaitable(result) else result
 
 
+async def _results(conversation: Conversation, post: Post) -> list[Decision]:
+    """Return the request's results for those tools that are waiting for the browser."""
+    turns = [await conversation.current(one) for one in conversation.running if post.results]
+    return [
+        Decision(call.approval, *post.results[call.id])
+        for turn in turns
+        for call in turn.asking
+        if call.in_browser and call.id in post.results
+    ]
+
+
 def _latest(conversation: Conversation) -> Exchange | None:
     return next(reversed(conversation.turns), None)
-
-
-class _Stream(StreamingResponse):
-    def __init__(
-        self, protocol: Protocol, conversation: Conversation, turn: Exchange | None
-    ) -> None:
-        self._events = _events(protocol, conversation, turn)
-        headers = {**_PRIVATE, **protocol.headers}
-        super().__init__(self._events, headers=headers, media_type="text/event-stream")
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async with aclosing(self._events):  # Starlette leaves this to the garbage collector
-            await super().__call__(scope, receive, send)
-
-
-async def _events(
-    protocol: Protocol, conversation: Conversation, turn: Exchange | None
-) -> AsyncGenerator[str]:
-    yield protocol.start()
-    try:
-        async with aclosing(until_shutdown(_updates(protocol, conversation, turn))) as updates:
-            async for text in updates:
-                yield text
-    except ShutdownError:
-        yield protocol.end(_RESTARTING)
-    except CoordError as error:
-        _logger.warning("the stream of conversation %r failed: %s", conversation.name, error)
-        yield protocol.end(_UNAVAILABLE)
-    else:
-        yield protocol.end()
-
-
-async def _updates(
-    protocol: Protocol, conversation: Conversation, turn: Exchange | None
-) -> AsyncGenerator[str]:
-    before = [] if turn is None else conversation.before(turn)
-    yield protocol.select([await conversation.current(one) for one in before], turn)
-    if turn is None:
-        return
-    awaited = [one for one in before if one.status == "running" or protocol.lacks(one)]
-    for one in awaited:
-        if is_sent := protocol.lacks(one):
-            yield protocol.select(conversation.before(one), one)
-        async with aclosing(conversation.follow_to_end(one)) as states:
-            async for state in states:
-                yield (is_sent and protocol.update(state)) or _KEEP_ALIVE
-    if awaited:
-        yield protocol.select(conversation.before(turn), turn)
-    async with aclosing(conversation.follow(turn)) as states:
-        async for state in states:
-            yield protocol.update(state) or _KEEP_ALIVE
 
 
 async def _error_response(request: Request, error: Exception) -> Response:
     if isinstance(error, ChatError):
         return JSONResponse({"error": str(error)}, error.status)
     _logger.warning("%s %r failed: %s", request.method, request.url.path, error)
-    return JSONResponse({"error": _UNAVAILABLE}, 503)
+    return JSONResponse({"error": UNAVAILABLE}, 503)
