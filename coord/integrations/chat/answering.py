@@ -168,7 +168,10 @@ class Answering:
         end = loop.time() + _UPLOAD_S
         while True:
             turn = conversation.records.all.get(self._own.task_id)
-            if turn is None and await conversation.records.may_precede(self._own.message_id):
+            if (
+                turn is None
+                and await conversation.records.locate(self._own.message_id) == "present"
+            ):
                 await conversation.extend(MAX_PAGE_TURNS)
                 turn = conversation.records.all.get(self._own.task_id)
             if turn is not None and turn.files:

@@ -26,6 +26,7 @@ MAX_UNFINISHED: Final = 10
 MAX_TEXT_CHARS: Final = 100_000
 MAX_ID_BYTES: Final = 128
 _RECENT_TURNS: Final = 50
+_SEARCHED_TURNS: Final = 10_000  # for a message that is edited or regenerated
 _MAX_RESULT_BYTES: Final = 16_000  # of a tool in the browser, which travels as a decision's reason
 _HEARTBEAT_S: Final = 15.0
 
@@ -81,14 +82,23 @@ class Conversation:
     def find(self, message_id: str) -> Exchange | None:
         return next((one for one in reversed(self.turns) if one.message_id == message_id), None)
 
-    async def search(self, message_id: str) -> Exchange | None:
-        """Find a message among the last 1,000 turns. Raises ChatError if it was replaced."""
-        if self.find(message_id) is None and await self.records.may_precede(message_id):
+    async def search(self, message_id: str, *, is_expected: bool = False) -> Exchange | None:
+        """Find a message among the last 1,000 turns. Raises ChatError if it was replaced, or is
+        older. A message that `is_expected` to exist counts as new only if that is certain."""
+        if (turn := self.find(message_id)) is not None:
+            return turn
+        location = await self.records.locate(
+            message_id, _SEARCHED_TURNS if is_expected else MAX_PAGE_TURNS
+        )
+        if location in ("present", "unmarked"):
             await self.extend(MAX_PAGE_TURNS)
         if (turn := self.find(message_id)) is not None:
             return turn
         if any(one.message_id == message_id for one in self.records.all.values()):
             raise ChatError(409, "This message is no longer current. Reload the conversation.")
+        is_new = location == "absent" or self.records.is_whole
+        if not is_new and (is_expected or location == "present"):
+            raise ChatError(409, "This message is too far back. Send it as a new message.")
         return None
 
     async def load(self) -> None:

@@ -43,7 +43,7 @@ async def post(
     check_message(message.id, message.text, has_files=bool(message.files))
     if len(message.files) > MAX_FILES:
         raise ChatError(413, f"A message can have at most {MAX_FILES} attachments.")
-    known = await conversation.search(message.id)
+    known = await conversation.search(message.id, is_expected=message.intent != "send")
     files = [await _resolved(conversation, one) for one in message.files]
     request = _Request(conversation, message, files, user, task_for)
     if known is None:

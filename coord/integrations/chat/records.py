@@ -10,10 +10,13 @@ import re
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from itertools import groupby
-from typing import Final
+from typing import Final, Literal
 
 from coord.client import Client, NotFoundError, OffsetError, TopicMessage
 from coord.integrations.chat.parts import ChatError, Exchange, position
+
+Location = Literal["present", "absent", "unmarked", "unsearched"]
+"""What the keys say about a message. It may be in records without keys, or beyond the search."""
 
 MAX_PAGE_TURNS: Final = 1_000
 FILE_KEY: Final = "file:"  # followed by the digest of its data
@@ -22,7 +25,6 @@ _MESSAGE_KEY: Final = "message:"  # followed by the ID of the message that start
 _REPLACING_KEY: Final = "replacing:"  # the same, if the turn replaces others
 _MAX_BYTES: Final = 16 * 1024 * 1024  # of the older records that one reader loads
 _MAX_MESSAGES: Final = 4_000  # likewise
-_SEARCHED_MESSAGES: Final = 2 * MAX_PAGE_TURNS
 _MAX_CURSOR_OFFSETS: Final = 100
 _CURSOR: Final = re.compile(
     rf"(t[0-9]{{1,19}})((?:\.[1-9][0-9]{{0,17}}){{1,{_MAX_CURSOR_OFFSETS + 1}}})"
@@ -77,7 +79,7 @@ class Records:
         names = sorted(self.all.keys() - self.hidden(), key=position)
         if self._ceiling:
             names = [one for one in names if position(one) < position(self._ceiling)]
-        if self._low > self._first:
+        if not self.is_whole:
             floor = min((position(one) for one in self._started()), default=None)
             names = [one for one in names if floor is not None and position(one) >= floor]
         return [self.all[one] for one in names]
@@ -97,7 +99,7 @@ class Records:
         ceiling = page[0].task_id if page else self._ceiling
         hidden = self.hidden()
         older = {one for one in self.all.keys() - hidden if position(one) < position(ceiling)}
-        if not ceiling or (self._low <= self._first and not older):
+        if not ceiling or (self.is_whole and not older):
             return ""
         end = max(self._low, self._starts.get(ceiling, 0) if page else 0)
 
@@ -129,7 +131,7 @@ class Records:
 
     async def read_older(self, count: int) -> None:
         """Read older records until there are `count` turns, or a limit is reached."""
-        while self._low > self._first and self._messages < _MAX_MESSAGES:
+        while not self.is_whole and self._messages < _MAX_MESSAGES:
             missing = count - len(self.turns())
             if missing <= 0 or (self._bytes >= _MAX_BYTES and self._started()):
                 return
@@ -142,22 +144,29 @@ class Records:
             self._messages += len(taken)
             self._low = taken[-1].offset if taken else self._first
 
-    async def may_precede(self, message_id: str) -> bool:
-        """Return whether one of the unread records may start a turn with this message."""
+    async def locate(self, message_id: str, turns: int = MAX_PAGE_TURNS) -> Location:
+        """Search the keys of about so many unread turns for the start of one with this message."""
         keys = (_MESSAGE_KEY + message_id, _REPLACING_KEY + message_id)
-        async with aclosing(self._unread(1_000)) as messages:
+        offset, has_unmarked = self._low, False
+        async with aclosing(self._unread(1_000, 2 * turns)) as messages:
             async for one in messages:
+                if one.key in keys:
+                    return "present"
                 # Without a key, headers mark the record that a completed task has published.
-                is_unmarked = not one.key and (not one.headers or one.offset == self._first)
-                if is_unmarked or one.key in keys:
-                    return True
-        return False
+                has_unmarked |= not one.key and (not one.headers or one.offset == self._first)
+                offset = one.offset
+        return "unmarked" if has_unmarked else "absent" if offset <= self._first else "unsearched"
+
+    @property
+    def is_whole(self) -> bool:
+        """True if the records begin with the topic's first."""
+        return self._low <= self._first
 
     async def may_have_ended(self, turn: Exchange) -> bool:
         """Return whether the start of a turn is followed by a replacement, a stop or a failure.
         This reads no values."""
         await self._open()
-        async with aclosing(self._unread(20)) as messages:
+        async with aclosing(self._unread(20, 2 * MAX_PAGE_TURNS)) as messages:
             async for one in messages:
                 if one.key in ("stopped", "failed") or one.key.startswith(_REPLACING_KEY):
                     return True
@@ -182,9 +191,9 @@ class Records:
             self._low = self._high = topic.last_offset + 1
         return bool(topic.first_offset)
 
-    async def _unread(self, step: int) -> AsyncGenerator[TopicMessage]:
-        """Yield the messages before those that were read, newest first and without values."""
-        end, left = self._low, _SEARCHED_MESSAGES
+    async def _unread(self, step: int, left: int) -> AsyncGenerator[TopicMessage]:
+        """Yield about `left` messages before those that were read, newest first, without values."""
+        end = self._low
         while end > self._first and left > 0 and (found := await self._preceding(end, step)):
             for one in reversed(found):
                 yield one

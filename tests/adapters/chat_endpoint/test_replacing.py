@@ -168,6 +168,29 @@ async def test_retry_continues_a_failed_turn(desk, text, broken, ran):
     assert desk.ran == [*ran, "model"]
 
 
+async def test_retry_joins_a_parked_turn(cluster):
+    def deploy(item):
+        @chat_task(agent := Agent(), user_approvals=["buy"])
+        async def reply(ctx, turn):
+            await ctx.once(paid.append, "fee", key="pay")
+            return await ctx.approve("buy", await ctx.step(lambda item: item.upper(), item))
+
+        return Site(reply), cluster.work(agent)
+
+    paid = []
+    site, workers = deploy("tea")
+    task_id = task_of(await site.say("go", "m1"))
+    await workers.stop()
+    deploy("gold")
+    site.post(await site.decided(True))
+    await cluster.advance(minutes=1)
+    assert (await cluster.client.tasks.get(task_id)).parked
+    call = Desk.send(None, "go", site=site, trigger="regenerate-message")
+    await call.sees("start")
+    await cluster.client.tasks.resolve(task_id, keep=True)
+    assert (task_of(await call), call.shown[-1], paid) == (task_id, "TEA", ["fee"])
+
+
 async def test_a_turn_that_its_recorded_steps_fail_is_started_over(desk):
     await desk.send("guardrail")
     assert [(await desk.again("guardrail")).shown for _ in range(3)] == [[], [], ["guardrail #2"]]

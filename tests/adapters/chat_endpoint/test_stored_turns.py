@@ -107,6 +107,9 @@ async def test_a_conversation_continues_beyond_a_thousand_turns(cluster, downloa
     assert [one.text for one in await chat.pages(500)] == [*(one.text for one in turns), "new"]
     with pytest.raises(ChatError, match="Only the last 100"):
         await chat.say("m300", "edited", intent="edit")
+    with pytest.raises(ChatError, match="too far back"):
+        await chat.say("m1", intent="regenerate")
+    assert (await chat.say("never sent", intent="regenerate")).status == "completed"
 
 
 @pytest.mark.parametrize(
