@@ -21,7 +21,7 @@ from coord.web.context import web_of
 from coord.web.events import Reader, disconnected, shutting_down
 
 NAMESPACE_HEADER: Final = "Coord-Namespace"
-MAX_CONTAINERS: Final = 500_000  # parsing them takes up to 100 MB
+MAX_CONTAINERS: Final = 500_000  # parsing them takes up to 150 MB
 _CHEAP_BYTES: Final = 64 * 1024
 
 T = TypeVar("T")
