@@ -1,7 +1,8 @@
 """A durable chat endpoint for the Vercel AI SDK and AG-UI.
 
-`task` runs each turn as a task, and `conversation` keeps the finished ones in a topic. `following`
-merges the output of a turn's tasks into `parts`, which `app` sends in one of the `protocols`."""
+`posting` decides what a message means. `task` and `answering` run each turn as a task, and
+`conversation` keeps the turns in a topic. `following` merges the output of a turn's tasks into
+`parts`, which `app` sends in one of the `protocols`."""
 
 from coord.integrations.chat.app import chat_app
 from coord.integrations.chat.drafts import Draft, emit_reasoning
