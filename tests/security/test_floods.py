@@ -9,10 +9,8 @@ import socket
 import zlib
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from functools import partial
 from pathlib import Path
 
-import grpc
 import pytest
 
 from coord.pb import etcd_rpc_pb2 as etcd
@@ -155,14 +153,3 @@ async def test_messages_that_grow_when_they_are_unpacked(tmp_path: Path) -> None
 
             await eventually(all_refused, 20, "every request is refused")
         assert node.peak_bytes() < before + 100 * MEBIBYTE
-
-
-@pytest.mark.slow
-async def test_a_secured_node_decompresses_nothing_for_strangers(target: Target) -> None:
-    await target.put()
-    before = target.node.peak_bytes()
-    async with aio_channel(target.node.address, (), target._security) as channel:
-        login = partial(channel.unary_unary("/coord.v1.Auth/Login"), bytes(8_000_000))
-        calls = [login(compression=grpc.Compression.Gzip, timeout=60) for _ in range(10)]
-        assert {await call.code() for call in calls} == {grpc.StatusCode.UNIMPLEMENTED}
-    assert target.node.peak_bytes() < before + 30 * MEBIBYTE

@@ -150,7 +150,6 @@ INTERCEPTORS: Final[tuple[Interceptor, ...]] = ()
 
 # Above our own limit, so that a little too much is refused with a reason.
 _WIRE_SLACK_BYTES = 1024 * 1024
-_NO_COMPRESSION = ("grpc.compression_enabled_algorithms_bitset", 1)  # 8 KB could become 8 MB
 _HANDSHAKE_TIMEOUT_MS = 5_000
 _SEALING_DISK_SHARE = 0.7  # of the quota
 
@@ -303,7 +302,6 @@ class RpcServer:
                 ("grpc.max_allowed_incoming_connections", settings.max_connections),
                 ("grpc.max_concurrent_streams", 2 * MAX_OPEN_CALLS),  # refused with a reason before
                 *FIXED_WINDOW,
-                *([] if settings.certificates is None else [_NO_COMPRESSION]),
             ]
         )
         server.add_generic_rpc_handlers((self._dispatcher,))
