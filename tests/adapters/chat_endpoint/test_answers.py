@@ -20,6 +20,7 @@ from pydantic_ai.capabilities import Hooks
 from coord.integrations.chat import Draft
 from coord.integrations.chat.parts import ChatError
 from coord.integrations.openai_agents import CoordSession
+from coord.testing import crash_everywhere
 from tests.support.help_desk import (
     FRAMEWORKS,
     KINDS,
@@ -348,3 +349,19 @@ async def test_a_retry_continues_without_repeating_the_question(cluster, kind):
     desk.transport.handler = complete
     assert shown(await desk.say("hi", intent="regenerate")) == ["Answer 1."]
     assert desk.told == ["hi"]
+
+
+@each_kind
+@pytest.mark.long
+@pytest.mark.timeout(900)
+async def test_sweep_of_crashes(kind):
+    async def scenario(cluster):
+        desk = Desk(cluster, kind, guarded=True)
+        turn = await desk.answer(await desk.say("where"), '{"city":"Oslo"}')
+        assert shown(turn)[:-1] == ["One moment.", ("locate", "done", {"city": "Oslo"})]
+        assert shown(await desk.say("code")) == [REFUSAL]
+        await desk.say("hi")
+        await desk.say("bye", name="hi", intent="edit")
+        assert ("hi" in desk.told, SECRET in str(desk.told), desk.faults) == (False, False, [])
+
+    assert await crash_everywhere(scenario) > 10
