@@ -3,7 +3,11 @@ whenever they do not.
 
 A worker stores a change of its output before it sends the chunks that follow the change. So the
 stored output explains every break in the live stream: a new attempt, a leader change, or chunks
-that a buffer has dropped."""
+that a buffer has dropped.
+
+A worker may also die after it has stored chunks and before it has sent them. The next attempt only
+confirms those, and if it then suspends, no live chunk reveals them. So a reader also checks the
+stored output after a silence, at doubling intervals."""
 
 from __future__ import annotations
 
@@ -25,6 +29,7 @@ READ_OUTPUT: Final = ClientMethod(
     "/coord.v1.Output/Read", pb.ReadOutputRequest, pb.ReadOutputResponse, alone=True
 )
 _POLL_S: Final = (0.05, 2.0)  # for dropped chunks that their worker has yet to store
+_SILENCE_S: Final = 15.0
 
 
 def stored_output(core: ClientContext, task_id: str) -> AsyncGenerator[OutputEvent]:
@@ -45,7 +50,7 @@ class DurableReading:
 
     async def events(self) -> AsyncGenerator[OutputEvent]:
         """Yield the output up to its end. Raises CoordError."""
-        reader = self._reader
+        reader, silence_s = self._reader, _SILENCE_S
         while True:
             if reader.may_have_missed:
                 reader.may_have_missed = False
@@ -61,7 +66,15 @@ class DurableReading:
                 async for event in self._finish(*end):
                     yield event
                 return
-            await reader.wait()
+            try:
+                async with asyncio.timeout(silence_s) as silence:
+                    await reader.wait()
+                silence_s = _SILENCE_S
+            except TimeoutError:
+                if not silence.expired():
+                    raise
+                reader.may_have_missed |= reader.is_in_contact
+                silence_s *= 2
 
     def _is_new(self, piece: Piece) -> bool:
         if piece.token < self._page.fencing_token or not piece.number:

@@ -87,6 +87,10 @@ class Reader:
 
     # ---- the side of the one who reads
 
+    @property
+    def is_in_contact(self) -> bool:
+        return self._deadline is None
+
     async def wait(self) -> None:
         """Return when there may be something to read. Raises CoordError if there was no contact to
         a node for too long."""

@@ -342,3 +342,27 @@ async def test_an_agent_keeps_its_newest_output_across_restarts(cluster) -> None
     assert (gap, text_of(rest) == text[600_000:]) == (OutputGap(10), True)
     reset, *resumed = await events_of(cluster, task.task_id, events[0])
     assert (type(reset), resumed == [gap, *rest]) == (OutputReset, True)
+
+
+async def test_a_reader_finds_a_chunk_that_a_dead_worker_stored_but_did_not_send(
+    cluster: LocalCluster,
+) -> None:
+    own, is_stored = Agent(), asyncio.Event()
+
+    @own.task(durable_output=True)
+    async def ask(ctx: Context) -> None:
+        await ctx.step(model, ctx, "sent", key="sent")
+        if ctx.attempt == 1:
+            await asyncio.sleep(5)
+            ctx._run.output._cut_in = -1  # from here on, this attempt sends no chunk
+        await ctx.step(model, ctx, "unsent", key="unsent")
+        is_stored.set()
+        await asyncio.sleep(5)
+        await ctx.wait("answer")
+
+    workers = cluster.work(own)
+    async with aclosing(cluster.client.tasks.stream((await ask.submit()).task_id)) as stream:
+        assert (await anext(stream)).value == "sent "
+        await is_stored.wait()
+        workers.kill()
+        assert (await asyncio.wait_for(anext(stream), 60)).value == "unsent "
