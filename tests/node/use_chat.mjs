@@ -44,12 +44,12 @@ const texts = (messages) => messages.map((one) => one.parts.map(brief).join("+")
 async function open(hook, id, more = {}) {
   const loaded = await loadPage(id);
   if (loaded.messages.length) await ai.validateUIMessages({ messages: loaded.messages });
-  const page = { callbacks: 0 };
-  const options = { onFinish: () => page.callbacks++, onData: () => page.callbacks++, ...more };
+  const page = { finished: 0 };
+  const options = { onFinish: ({ isAbort }) => (page.finished += !isAbort), ...more };
   const Page = () => void (page.chat = hooks[hook](id, loaded, options));
   const before = resumed;
   createRoot(document.createElement("div")).render(createElement(StrictMode, null, createElement(Page)));
-  await eventually(() => assert(resumed > before));
+  await eventually(() => assert(loaded.messages.length ? page.finished : resumed > before));
   page.say = (text, fields) => page.chat.sendMessage({ text, ...fields });
   page.has = (expected, status) =>
     eventually(() => assert.deepEqual([page.chat.status, texts(page.chat.messages)], [status, expected]));
@@ -69,7 +69,7 @@ const withEitherHook = {
     await page.shows(["flaky", "tool-count:1"], "error");
     page = await open(hook, id);
     await page.shows(["flaky", "tool-count:1"]);
-    assert.deepEqual([page.callbacks, page.chat.messages[1].metadata], [0, { status: "failed" }]);
+    assert.deepEqual(page.chat.messages[1].metadata, { status: "failed" });
     await page.chat.regenerate();
     await page.shows(["flaky", "tool-count:1+1: flaky"]);
   },
@@ -80,7 +80,6 @@ const withEitherHook = {
     page = await open(hook, id);
     await page.shows(["data", "data-output+1: data"]);
     await page.say("b");
-    assert.equal(page.callbacks, 1);
     await page.chat.regenerate();
     await page.shows(["data", "data-output+1: data", "b", "3: data, b"]);
     await page.say("c", { messageId: page.chat.messages[0].id });
@@ -111,7 +110,6 @@ const withEitherHook = {
     await page.shows(dropped);
     await page.say("buy");
     page = await open(hook, id);
-    await eventually(() => assert(page.callbacks));
     await page.chat.addToolApprovalResponse({ id: page.chat.messages.at(-1).parts[0].approval.id, approved: true });
     await page.shows([...dropped, "buy", 'tool-buy:{"approved":true}+2: buy, no, buy']);
   },

@@ -22,7 +22,6 @@ from coord.client import CoordError
 from coord.integrations.chat import posting
 from coord.integrations.chat.body import Body, BodyLimits
 from coord.integrations.chat.conversation import Conversation, Decision, check_id
-from coord.integrations.chat.page_loads import PageLoads
 from coord.integrations.chat.parts import ChatError, Exchange
 from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.chat.protocols.base import Post, Protocol
@@ -100,7 +99,6 @@ class _Endpoint:
     ) -> None:
         self._task, self._chat, self._authorize, self._protocol = task, chat, authorize, protocol
         self._labels, self._limits = labels, limits
-        self._loads = PageLoads()
 
     async def post(self, request: Request) -> Response:
         """Start a turn, or answer what it asks. A repeated request only streams the turn again."""
@@ -124,24 +122,20 @@ class _Endpoint:
 
     async def messages(self, request: Request) -> Response:
         """Return the newest turns, or those before a cursor."""
-        conversation, user = await self._open(request, request.path_params["id"])
-        before = request.query_params.get("before", "")
+        conversation = await self._open(request)
         try:
             limit = int(request.query_params.get("limit", MAX_PAGE_TURNS))
         except ValueError:
             raise ChatError(400, "The limit must be a number of turns.") from None
-        turns, cursor = await conversation.page(limit, before)
-        if turns and not before and self._protocol is Vercel:
-            self._loads.add((conversation.name, user), turns[-1])
+        turns, cursor = await conversation.page(limit, request.query_params.get("before", ""))
         headers = {_CURSOR: cursor, "access-control-expose-headers": _CURSOR} if cursor else {}
         messages = self._protocol.messages(turns, self._files_url(request, conversation.name))
         return JSONResponse(messages, headers={**PRIVATE, **headers})
 
     async def resume(self, request: Request) -> Response:
-        """Stream the last turn even if it has finished, unless the caller has its end."""
-        conversation, user = await self._open(request, request.path_params["id"])
-        turn = _latest(conversation)
-        if turn is None or self._loads.has((conversation.name, user), turn):
+        """Stream the last turn even if it has finished, because the caller may lack its end."""
+        conversation = await self._open(request)
+        if (turn := _latest(conversation)) is None:
             return Response(status_code=204, headers=PRIVATE)
         post = Post(conversation.name, unfinished=None, is_page_load=True)
         protocol = self._protocol(post, self._files_url(request, conversation.name))
@@ -150,7 +144,7 @@ class _Endpoint:
 
     async def file(self, request: Request) -> Response:
         """Return an attachment. Its type was checked against its data when it was stored."""
-        conversation, _ = await self._open(request, request.path_params["id"])
+        conversation = await self._open(request)
         file = await conversation.file(request.path_params["file"])
         name = f"; filename*=UTF-8''{quote(file.name, safe='')}" if file.name else ""
         headers = {
@@ -163,7 +157,7 @@ class _Endpoint:
         return Response(file.data, headers=headers, media_type=file.media_type)
 
     async def stop(self, request: Request) -> Response:
-        conversation, _ = await self._open(request, request.path_params["id"])
+        conversation = await self._open(request)
         await conversation.stop(*conversation.running)
         return Response(status_code=204)
 
@@ -175,9 +169,9 @@ class _Endpoint:
             return f"{request.url.scheme}://{request.url.netloc}{path}"
         return path
 
-    async def _open(self, request: Request, name: str) -> tuple[Conversation, str]:
-        user = await self._user(request, name)
-        return await self._conversation(name), user
+    async def _open(self, request: Request) -> Conversation:
+        await self._user(request, name := request.path_params["id"])
+        return await self._conversation(name)
 
     async def _conversation(self, name: str) -> Conversation:
         return await self._chat.open(await self._task._connections.client(), name)

@@ -16,7 +16,7 @@ from coord.client import CoordError, FailedPreconditionError, NotFoundError, Tas
 from coord.integrations.chat.actions import UNFINISHED, action_of, is_call, known_action
 from coord.integrations.chat.attachments import MAX_FILES, Upload, digest_of
 from coord.integrations.chat.conversation import MAX_UNFINISHED, Conversation, check_message
-from coord.integrations.chat.parts import ChatError, Exchange, File, replaced, to_json
+from coord.integrations.chat.parts import ChatError, Exchange, File, position, replaced, to_json
 
 TaskFor = Callable[[], Awaitable[TaskFunction[..., str]]]
 
@@ -25,15 +25,26 @@ _PLAIN_RETRIES: Final = 2  # before a turn that fails without making a call is s
 _NOTED_CALLS: Final = 50
 _NOTED_INPUT_CHARS: Final = 1_000
 _CONFLICT: Final = "This message was sent with other content. Reload the conversation."
+_STALE: Final = (
+    "This would remove messages that the page may not have. Reload the conversation, or send a new"
+    " message."
+)
 
 
 class Message(NamedTuple):
-    """A user's message. A string in `files` is the ID of a stored attachment."""
+    """A user's message. A string in `files` is the ID of a stored attachment.
+
+    If the request reveals them, `answer` is the task ID of the turn to regenerate, and `seen` that
+    of the last turn whose end the client has received. `is_last` means that the client knows of no
+    later message."""
 
     id: str
     text: str
     files: Sequence[Upload | str] = ()
     intent: Literal["send", "regenerate", "edit"] = "send"
+    answer: str = ""
+    seen: str = ""
+    is_last: bool = False
 
 
 async def post(
@@ -50,11 +61,12 @@ async def post(
         if len(conversation.running) >= MAX_UNFINISHED:
             raise ChatError(429, "Too many messages are waiting. Wait for the answer, or stop it.")
         return await request.start()
-    if (known.text, [*map(digest_of, known.files)]) != (message.text, [*map(digest_of, files)]):
-        if message.intent == "send":
+    intent = "send" if message.answer in conversation.records.hidden() else message.intent
+    if not request.has_content_of(known):
+        if intent == "send":
             raise ChatError(409, _CONFLICT)
         return await request.replace(known)
-    if message.intent != "regenerate" or known.status == "running":
+    if intent != "regenerate" or known.status == "running":
         return known
     if known.status == "failed" and known == conversation.turns[-1]:
         return await request.retry(known)
@@ -67,6 +79,11 @@ class _Request(NamedTuple):
     files: Sequence[Upload | File]
     user: str
     task_for: TaskFor
+
+    def has_content_of(self, turn: Exchange) -> bool:
+        """A client may trim a message or change its line endings, which is not an edit."""
+        texts = {one.strip().replace("\r\n", "\n") for one in (turn.text, self.message.text)}
+        return len(texts) == 1 and [*map(digest_of, turn.files)] == [*map(digest_of, self.files)]
 
     async def start(self, old: Sequence[Exchange] = ()) -> Exchange:
         """Start a turn, in place of the `old` ones."""
@@ -119,6 +136,8 @@ class _Request(NamedTuple):
             )
         running = [one for one in old if one.status == "running"]
         await self._check(old)
+        if self._is_stale(old):
+            raise ChatError(409, _STALE)
         if running:  # only once they have stopped is it certain what they have done
             await conversation.stop(*running)
             await self._check([conversation.records.all[one.task_id] for one in running])
@@ -142,12 +161,31 @@ class _Request(NamedTuple):
         await self.conversation.write(turn.retried(entries[-1].number if entries else 0))
         return self.conversation.records.all[turn.task_id]
 
+    def _is_stale(self, old: Sequence[Exchange]) -> bool:
+        """Return whether the request may be older than the turns that it would replace, because it
+        was delayed, or comes from a tab that has missed them."""
+        message, (first, *later) = self.message, old
+        if self.has_content_of(first):
+            is_doubtful, at_risk = message.is_last, later
+        else:  # the repeat of a message that has been edited since looks like another edit
+            is_doubtful = any(
+                one.message_id == message.id and self.has_content_of(one)
+                for one in self.conversation.records.all.values()
+            )
+            at_risk = [*old] if is_doubtful else later
+        if not message.seen:
+            return is_doubtful and bool(later)
+        ended = [one for one in at_risk if one.status != "running"]
+        return any(position(one.task_id) > position(message.seen) for one in ended)
+
     async def _check(self, turns: Sequence[Exchange]) -> None:
         for turn in turns:
             action = await known_action(self.conversation.client, turn)
             if action and (action, turn.status) != (UNFINISHED, "running"):
                 raise ChatError(
-                    409, f"An answer cannot be replaced, because it {action}. Send a new message."
+                    409,
+                    f"An answer cannot be replaced, because it {action}. Reload the conversation to"
+                    " see it, or send a new message.",
                 )
 
 

@@ -98,7 +98,7 @@ class Desk:
 
     def again(self, text, message_id="m1", site=None):
         """Regenerate, which edits the message if the text differs."""
-        return self.send(text, message_id, site, trigger="regenerate-message")
+        return self.send(text, message_id, site, trigger="regenerate-message", messageId=message_id)
 
 
 @pytest.fixture

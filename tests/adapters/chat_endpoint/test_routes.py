@@ -127,24 +127,13 @@ async def test_older_turns_come_in_pages(site, protocol):
         assert (await site.call("GET", f"{path}?{query}")).status == 400
 
 
-async def test_only_a_page_that_has_the_end_does_not_resume(cluster, site):
-    async def resume():
-        return await site.call("GET", f"{site.path}/stream")
-
-    call = site.say("slow")
-    await call.sees("start")
+async def test_a_finished_turn_is_resumed_although_another_tab_has_loaded_it(site):
+    await site.say("a")
     await get(site, site.path)
-    await call
-    await get(site, site.path)  # another tab
-    assert (await resume()).shown == ["answer 2"]
-    await cluster.advance(minutes=1)
-    await get(site, site.path)
-    assert (await resume()).status == 204
+    assert (await site.call("GET", f"{site.path}/stream")).shown == ["answer 1"]
     await site.say("fail")
-    assert [one["type"] for one in (await resume()).events[-2:]] == ["message-metadata", "finish"]
-    await get(site, site.path)
-    await cluster.advance(minutes=1)
-    assert (await resume()).status == 200
+    call = await site.call("GET", f"{site.path}/stream")
+    assert [one["type"] for one in call.events[-2:]] == ["message-metadata", "finish"]
 
 
 @pytest.mark.parametrize(("text", "runs"), [("a", 2), ("silent", 1)])
@@ -185,3 +174,19 @@ async def test_an_awkward_result_from_the_browser_ends_the_wait(site, output, sh
     answer["parts"][0] |= {"state": "output-available", "output": output}
     last = (await site.post(answer)).shown[-1]
     assert shown == (last if isinstance(last, str) else last[2])
+
+
+@pytest.mark.parametrize("protocol", ["vercel", "ag-ui"])
+async def test_a_result_that_comes_with_the_next_message_is_kept(site, protocol):
+    await site.say("where")
+    answer = (await get(site, site.path))[-1]
+    (call,) = answer["parts"]
+    if protocol == "vercel":
+        call |= {"state": "output-available", "output": "Oslo"}
+        await site.post(answer, {"id": "m", "role": "user", "parts": [{"type": "text", "text": "a"}]})
+    else:
+        result = {"id": "r", "role": "tool", "toolCallId": call["toolCallId"], "content": "Oslo"}
+        await run(site, result, user("a"))
+    _, first, _, second = await get(site, site.path)
+    assert [one["metadata"]["status"] for one in (first, second)] == ["completed"] * 2
+    assert first["parts"][-1]["text"] == "'Oslo'"

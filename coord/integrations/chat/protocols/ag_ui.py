@@ -10,7 +10,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import dropwhile, takewhile
+from itertools import dropwhile
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field, ValidationError
@@ -82,10 +82,10 @@ class _Message(Wire):
             return "\n\n".join(one.text for one in self.content if one.type == "text")
         return (self.content and self.content.string()) or ""
 
-    def question(self) -> Message:
+    def question(self, answered: str) -> Message:
         content = self.content if isinstance(self.content, list) else []
         files = [one.file() for one in content if one.type != "text"]
-        return Message(self.id, self.text(), files, "edit")
+        return Message(self.id, self.text(), files, "edit", seen=answered.partition(".")[0])
 
     def result(self) -> Result:
         return Result.of(self.error is None, self.error.text() if self.error else self.text())
@@ -131,6 +131,10 @@ class _Properties(Wire):
 class _State(Wire):
     coord_answered: Any = None
 
+    @property
+    def answered(self) -> str:
+        return self.coord_answered if isinstance(self.coord_answered, str) else ""
+
 
 class _Request(Wire):
     run_id: Annotated[str, Field(max_length=1_000)]
@@ -148,7 +152,7 @@ class AgUi(Protocol):
         super().__init__(post, files_url)
         self._run = {"threadId": post.conversation, "runId": post.run_id or uuid.uuid4().hex}
         held = [one for one in post.held if one[0] != _NO_REASONING["id"]]
-        self._held = [name for name, _ in held]
+        self._held, self._answered = [name for name, _ in held], post.answered
         self._holds_reasoning = any(role == "reasoning" for _, role in held)
 
     @staticmethod
@@ -158,9 +162,10 @@ class AgUi(Protocol):
                 # Each request for suggestions would start a turn in a new conversation.
                 raise ChatError(400, "A chat makes no suggestions. Set their providerAgentId.")
         messages, state = request.messages, request.state
+        # With CopilotKit's `followUp: false`, a tool's result comes only with the next message.
         results = {
             one.tool_call_id: one.result()
-            for one in takewhile(lambda one: one.role != "user", reversed(messages))
+            for one in reversed(messages)
             if isinstance(one.tool_call_id, str) and one.id != f"{one.tool_call_id}-result"
         }
         post = Post(
@@ -171,10 +176,10 @@ class AgUi(Protocol):
             may_be_retry=True,
             run_id=request.run_id,
             held=[(one.id, one.role) for one in messages],
-            answered=str(state.coord_answered) if isinstance(state, _State) else None,
+            answered=state.answered if isinstance(state, _State) else None,
         )
         last = next((one for one in reversed(messages) if one.id != _NO_REASONING["id"]), None)
-        return post, last.question() if last and last.role == "user" else None
+        return post, last.question(post.answered or "") if last and last.role == "user" else None
 
     @staticmethod
     def messages(turns: Iterable[Exchange], files_url: str) -> list[Event]:
@@ -201,7 +206,17 @@ class AgUi(Protocol):
         yield {"type": "RUN_STARTED", **self._run}
 
     def _erase(self) -> Iterator[Event]:
-        return self._snapshot([*self._earlier, self._turn._replace(parts=())] if self._turn else [])
+        # If the connection breaks now, the client's next request must not look like a regenerate.
+        yield from self._note_answered(self._earlier)
+        turns = [*self._earlier, self._turn._replace(parts=())] if self._turn else []
+        yield from self._snapshot(turns)
+
+    def _note_answered(self, turns: Sequence[Exchange]) -> Iterator[Event]:
+        version = next((_version(one) for one in reversed(turns) if one.status != "running"), "")
+        if self._answered not in (None, version):
+            self._answered = version
+            change = {"op": "add", "path": "/coordAnswered", "value": version}
+            yield {"type": "STATE_DELTA", "delta": [change]}
 
     def _snapshot(self, turns: Sequence[Exchange], *, must_clear: bool = False) -> Iterator[Event]:
         messages = self.messages(turns, self._files_url)
@@ -242,9 +257,8 @@ class AgUi(Protocol):
         if turn and any(one.kind == "reasoning" for one in turn.parts):
             # This removes a blank, and reasoning that the client kept although it sent no messages.
             yield from self._snapshot([*self._earlier, turn], must_clear=self._post.is_page_load)
-        if turn and turn.status != "running" and self._post.answered is not None:
-            change = {"op": "add", "path": "/coordAnswered", "value": _version(turn)}
-            yield {"type": "STATE_DELTA", "delta": [change]}
+        if turn:
+            yield from self._note_answered([*self._earlier, turn])
         if error:
             yield {"type": "RUN_ERROR", "message": error}
             return

@@ -115,12 +115,14 @@ class Vercel(Protocol):
             for one in answer.parts
             if one.state == "approval-responded" and one.approval is not None
         ]
+        # A page that does not send a tool's result by itself sends it with the next message.
+        results = answers[-1].results() if answers else {}
         # The transport in the AI SDK's documentation omits the trigger.
         is_bare = request.message is not None and not request.trigger
         post = Post(
             conversation,
             decisions,
-            messages[-1].results(),
+            results,
             may_be_retry=is_bare,
             unfinished=None
             if request.message
@@ -131,7 +133,9 @@ class Vercel(Protocol):
             return post, None
         message = last.question()
         if request.trigger == "regenerate-message":
-            return post, message._replace(intent="regenerate")
+            # Without an ID, the client asks for the last answer that it has.
+            answer = request.message_id if isinstance(request.message_id, str) else ""
+            return post, message._replace(intent="regenerate", answer=answer, is_last=not answer)
         if last is messages[-1] and (is_bare or request.message_id == last.id):
             return post, message._replace(intent="edit")
         return post, message
