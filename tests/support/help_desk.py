@@ -31,6 +31,7 @@ FRAMEWORKS = ["pydantic_ai", "openai_agents", "langgraph", *STATEFUL]
 KINDS = ["plain", *FRAMEWORKS]
 SECRET, REFUSAL = "4711", "I cannot say."
 TOOLS = {"order": "lookup", "buy": "buy", "where": "locate"}  # by the user's message
+TOOLS["all"] = "buy locate locate"  # in one response, which only the frameworks handle
 PNG = Upload("image/png", b"\x89PNG\r\n\x1a\n" + bytes(range(256)) * 800, "a.png")
 PDF = Upload("application/pdf", b"%PDF-1.4\n" + bytes(range(255, -1, -1)) * 800, "a.pdf")
 
@@ -179,9 +180,9 @@ class Desk:
             text = REFUSAL
         deltas = [{"role": "assistant", "reasoning_content": f"Hmm, {text}"}]
         deltas += [{"content": f"{word} "} for word in ("One moment." if tool else text).split()]
-        if tool:
-            call = {"index": 0, "id": f"call{number}", "type": "function"}
-            deltas.append({"tool_calls": [{**call, "function": {"name": tool, "arguments": "{}"}}]})
+        for index, name in enumerate((tool or "").split()):
+            call = {"index": index, "id": f"call{number + 100 * index}", "type": "function"}
+            deltas.append({"tool_calls": [{**call, "function": {"name": name, "arguments": "{}"}}]})
         header = {"id": f"c{number}", "created": 1, "model": "test"}
 
         async def events():

@@ -19,11 +19,10 @@ from coord.integrations.chat.conversation import Conversation, check_id, check_m
 from coord.integrations.chat.parts import ChatError, Exchange, Part, position, replaced, text_of
 from coord.integrations.chat.records import MAX_PAGE_TURNS
 from coord.integrations.chat.summaries import store_summary, summarized
-from coord.integrations.chat.turn import Turn
+from coord.integrations.chat.turn import REPLACED_CHARS, Turn
 
 _UPLOAD_S: Final = 60  # for which a turn waits for the web process to store its attachments
 _LISTED_REPLACED: Final = 200
-_REPLACED_CHARS: Final = 200  # of their text, by which a framework finds them in its own state
 _DISTINCT_CHARS: Final = 20  # text of this length does not repeat by chance
 
 
@@ -126,7 +125,7 @@ class Answering:
             return records
         known = conversation.records.all
         names = sorted(conversation.records.hidden() & known.keys(), key=position)
-        hidden = [[name, known[name].text[:_REPLACED_CHARS]] for name in names]
+        hidden = [[name, known[name].text[:REPLACED_CHARS]] for name in names]
         own = self._own._replace(files=own.files, summary=summary)
         return {"turns": records, "own": own.record(), "replaced": hidden[-_LISTED_REPLACED:]}
 

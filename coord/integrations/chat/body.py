@@ -98,8 +98,8 @@ class Body:
         if size > (limit := self._limits.max_bytes):
             raise ChatError(
                 413,
-                f"The request exceeds {limit:,} bytes. Attach fewer files, or reload the page, which"
-                " may be resending those of earlier messages.",
+                f"The request exceeds {limit:,} bytes. Attach fewer files, or reload the page,"
+                " which may be resending those of earlier messages.",
             )
 
     def _hold(self, size: int) -> None:

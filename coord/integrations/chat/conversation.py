@@ -18,8 +18,7 @@ from coord.client.durations import Duration
 from coord.integrations.chat.actions import action_of
 from coord.integrations.chat.attachments import Upload, read_file, store_file
 from coord.integrations.chat.following import Follower, Viewer, read_parts
-from coord.integrations.chat.parts import ChatError as ChatError  # noqa: PLC0414
-from coord.integrations.chat.parts import Exchange, File, Status, position
+from coord.integrations.chat.parts import ChatError, Exchange, File, Status, position
 from coord.integrations.chat.records import MAX_PAGE_TURNS, Records, start_key
 
 MAX_UNFINISHED: Final = 10

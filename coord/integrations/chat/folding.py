@@ -122,7 +122,10 @@ class Fold:
         match marker[MARKER], marker:
             case "call", {"key": str(key), "name": str(name), "input": value}:
                 if key not in self._ids:
-                    self._calls.add(self.add(Part("", "tool", value, name, "running"), key))
+                    call = Part(
+                        "", "tool", value, name, "running", in_browser="in_browser" in marker
+                    )
+                    self._calls.add(self.add(call, key))
             case "result", {"key": str(key), "output": output, "failed": failed}:
                 if (part := self._part(key)) is not None and not part.has_ended:
                     if part.in_browser and isinstance(output, str):
@@ -195,8 +198,12 @@ class Fold:
         calls = [
             one
             for one in self._items.values()
-            if isinstance(one, Part) and one._replace(id="", value=content) == wanted
+            if isinstance(one, Part)
+            and (one.kind, one.name, one.state) == ("tool", wanted.name, "running")
+            # A browser tool may have needed an approval first.
+            and (not one.approval or (in_browser and not one.in_browser))
         ]
+        calls.sort(key=lambda one: not one.approval)
         found = [one for one in calls if one.value == content]
         if in_browser:  # the tool may have added default arguments to those of the model
             found += [one for one in calls if _is_subset(one.value, content)]

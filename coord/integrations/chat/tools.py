@@ -30,6 +30,8 @@ _PREVIEW_CHARS: Final = 4_000
 _FAILED: Final = "The call failed."  # an exception's message may not be meant for the user
 
 _counters: Final[WeakKeyDictionary[Context, Iterator[int]]] = WeakKeyDictionary()
+# A framework announces a call before it reaches the tool, and the page must not run it that early.
+_browser_names: Final[set[str]] = set()
 _Defer = Callable[[str, dict[str, Any]], str]
 _deferral: Final[ContextVar[_Defer | None]] = ContextVar("deferral", default=None)
 
@@ -85,6 +87,7 @@ def browser_tool(declaration: Callable[..., Any]) -> Callable[..., Any]:
         return browser_value(await _browser_text(ctx, name, arguments, None))
 
     vars(tool)["_in_browser"] = True
+    _browser_names.add(name)
     return tool
 
 
@@ -144,7 +147,8 @@ class ToolCalls:
         if key or call_id not in self._keys:
             counter = _counters.setdefault(self._ctx, itertools.count(1))
             key = self._keys[call_id] = key or f"call {next(counter)}"
-            mark(self._ctx._run, "call", key=key, name=name[:200], input=_shown(arguments))
+            where = {"in_browser": True} if name in _browser_names else {}
+            mark(self._ctx._run, "call", key=key, name=name[:200], input=_shown(arguments), **where)
 
     def end(self, call_id: str, output: Any, *, failed: bool = False) -> None:
         if key := self._keys.pop(call_id, None):

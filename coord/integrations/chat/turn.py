@@ -15,6 +15,7 @@ from coord.integrations.chat.parts import Exchange, File, text_of
 from coord.integrations.chat.summaries import is_summary, summary_turn
 from coord.integrations.chat.tools import setting
 
+REPLACED_CHARS: Final = 200  # of a replaced message, by which a framework finds it in its state
 _FRAMEWORKS: Final = {
     "pydantic_ai": "pydantic_ai",
     "agents": "openai_agents",
@@ -110,7 +111,7 @@ def content_of(text: str, files: Sequence[File]) -> str | list[dict[str, Any]]:
         if one.media_type.startswith("image/"):
             found.append({"type": "image_url", "image_url": {"url": one.url}})
         else:
-            file = {"filename": one.name or "document.pdf", "file_data": one.url}
+            file = {"filename": one.name or "file.pdf", "file_data": one.url}
             found.append({"type": "file", "file": file})
     return found
 

@@ -19,6 +19,7 @@ from pydantic_ai.capabilities import Hooks
 
 from coord.integrations.chat import Draft
 from coord.integrations.chat.parts import ChatError
+from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.openai_agents import CoordSession
 from coord.testing import crash_everywhere
 from tests.support.help_desk import (
@@ -30,6 +31,7 @@ from tests.support.help_desk import (
     SECRET,
     STATEFUL,
     Desk,
+    locate,
     shown,
 )
 
@@ -249,6 +251,27 @@ async def test_a_browser_tool_suspends_the_turn_until_its_result(cluster, kind):
     turn = await desk.answer(await desk.say("where", name="again"), "no signal", approved=False)
     assert shown(turn) == ["One moment.", ("locate", "failed", "no signal"), "Answer 4."]
     assert "no signal" in desk.told[-1]
+
+
+@pytest.mark.parametrize("kind", ["pydantic_ai", "openai_agents", "langgraph", "approved"])
+async def test_a_page_sees_a_browser_call_only_when_its_result_is_awaited(cluster, kind):
+    """When a response ends, CopilotKit runs every call of its tools that has no result."""
+    desk, ran = Desk(cluster, "openai_agents" if kind == "approved" else kind), []
+    if kind == "approved":
+        desk.assistant.tools[1] = agents.function_tool(locate, needs_approval=True)
+        vars(desk.task._chat)["user_approvals"] |= {"locate"}
+    turn = await desk.say("all")
+    while turn.asking:
+        messages = AgUi.messages([turn], "")
+        excluded = {one.get("toolCallId") for one in messages}
+        excluded |= {one.id for one in turn.asking if not one.in_browser}
+        calls = [call for one in messages for call in one.get("toolCalls", ())]
+        ran += [
+            1 for one in calls if one["function"]["name"] == "locate" and one["id"] not in excluded
+        ]
+        turn = await desk.answer(turn, "Oslo")
+    assert (turn.status, len(ran)) == ("completed", 2)
+    assert shown(turn).count(("locate", "done", "Oslo")) == 2
 
 
 # ---- attachments and summaries

@@ -183,7 +183,9 @@ async def test_a_result_that_comes_with_the_next_message_is_kept(site, protocol)
     (call,) = answer["parts"]
     if protocol == "vercel":
         call |= {"state": "output-available", "output": "Oslo"}
-        await site.post(answer, {"id": "m", "role": "user", "parts": [{"type": "text", "text": "a"}]})
+        await site.post(
+            answer, {"id": "m", "role": "user", "parts": [{"type": "text", "text": "a"}]}
+        )
     else:
         result = {"id": "r", "role": "tool", "toolCallId": call["toolCallId"], "content": "Oslo"}
         await run(site, result, user("a"))

@@ -12,8 +12,8 @@ from coord.client.topics.types import NewMessage
 from coord.core.cluster.hold import RESTORED
 from coord.integrations.chat import attachments, chat_task, records
 from coord.integrations.chat.attachments import Upload
-from coord.integrations.chat.conversation import ChatError, Conversation
-from coord.integrations.chat.parts import Exchange, Part, text_of
+from coord.integrations.chat.conversation import Conversation
+from coord.integrations.chat.parts import ChatError, Exchange, Part, text_of
 from coord.integrations.chat.posting import Message, post
 from coord.node.codec.snapshot import with_row
 from tests.support.pages import Shell

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from coord.integrations.chat.parts import Exchange, Part, position, text_of
 from coord.integrations.chat.summaries import is_summary
-from coord.integrations.chat.turn import Turn
-
-_COMPARED_CHARS: Final = 200  # all that is known of a replaced turn's message
+from coord.integrations.chat.turn import REPLACED_CHARS, Turn
 
 
 def for_model(turns: Iterable[Exchange]) -> Iterator[Exchange]:
@@ -80,7 +78,7 @@ class Transcript:
             if (question := entries[start].question) is None:
                 continue
             for number in reversed(range(len(turns))):
-                if turns[number].text[:_COMPARED_CHARS] == question[:_COMPARED_CHARS]:
+                if turns[number].text[:REPLACED_CHARS] == question[:REPLACED_CHARS]:
                     owners[start:end] = [turns[number].task_id] * (end - start)
                     del turns[number:]
                     break
