@@ -15,10 +15,11 @@ from urllib.parse import unquote
 from coord.client.context import ClientContext
 from coord.client.erasure.planning import Plan, Selection
 from coord.client.erasure.traces import traces_of
+from coord.client.kv import Kv, prefix_end
 from coord.client.topics.topics import Topics
-from coord.client.transport.errors import NotFoundError
+from coord.client.transport.errors import NotFoundError, PermissionDeniedError
 from coord.common.records import dataclass
-from coord.common.threads import ITEM, UNKNOWN, Thread, Writers, terms_of, writers_in
+from coord.common.threads import UNKNOWN, Thread, Writers, terms_of, writers_in
 from coord.pb.erasure_pb2 import Erasable
 
 _UNCERTAIN: Final = "not all of its writers are known"
@@ -45,7 +46,7 @@ class ThreadSearch:
     that have a generated name, no record and no known run."""
 
     def __init__(self, core: ClientContext, selection: Selection, namespace: str) -> None:
-        self._core = core
+        self._core, self._kv = core, Kv(core)
         self._named = tuple(selection.prefixes)
         has_terms = selection.labels or selection.everything
         self._terms = set(terms_of(namespace, selection.labels) if has_terms else ())
@@ -77,18 +78,33 @@ class ThreadSearch:
             seen.traces and _current_writers(one, seen).has_unknown for one, seen in threads.items()
         ):
             await self._read_traces()
-        self.left, prefixes, enclosing = {}, [], _enclosing_items(threads)
+        self.left, prefixes, enclosing = {}, [], _enclosing(threads)
         for thread, seen in threads.items():
             writers = _current_writers(thread, seen)
             if not self._concerns(thread, writers, seen):
                 continue
             if why := self._why_it_stays(writers, plan.spared) if seen.is_live else "":
                 self.left[thread] = why
-            elif thread in enclosing:
-                self.left[thread] = "a namespace with other items has the same name"
+            elif not enclosing.isdisjoint(thread.prefixes()) or await self._hides_keys(
+                thread, seen
+            ):
+                self.left[thread] = "other keys begin with its prefix"
             else:
                 prefixes += thread.prefixes()
         return prefixes
+
+    async def _hides_keys(self, thread: Thread, seen: Seen) -> bool:
+        """A deleted key without a record may only have looked like that of a thread. Then the live
+        keys around it are an application's own."""
+        if seen.is_live or seen.earlier or thread.generated_for():
+            return False
+        try:
+            for prefix in thread.prefixes():
+                if (await self._kv.range(prefix, prefix_end(prefix), limit=1, keys_only=True)).kvs:
+                    return True
+        except PermissionDeniedError:
+            return True
+        return False
 
     async def _read_traces(self) -> None:
         for serial in sorted(self._runs - self._traced):
@@ -152,14 +168,15 @@ def _serials(task_ids: Iterable[str]) -> set[int]:
     return {int(found[1]) for one in task_ids if (found := _TASK_ID(one))}
 
 
-def _enclosing_items(threads: Mapping[Thread, Seen]) -> set[Thread]:
-    """The key of an item is also the prefix of a namespace, which may have other items."""
+def _enclosing(threads: Mapping[Thread, Seen]) -> set[str]:
+    """Return the shorter prefixes that would cover a live thread. The key of an item is also the
+    prefix of a namespace, and that of a session can be the start of another adapter's prefix."""
     return {
-        thread._replace(name=thread.name[:at])
+        prefix[: found.end()]
         for thread, seen in threads.items()
-        if thread.adapter == ITEM and seen.is_live
-        for at, letter in enumerate(thread.name)
-        if letter == "/"
+        if seen.is_live
+        for prefix in thread.prefixes()
+        for found in re.finditer("/", prefix[:-1])
     }
 
 

@@ -22,6 +22,7 @@ from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
 from coord.integrations.openai_agents import CoordSession, run_agent
 from coord.integrations.writers import Writer
 from coord.node.rpc.services.history import threads as search
+from coord.testing.cluster import _WORKER
 from tests.compat.in_flight_frameworks import ASSISTANTS
 from tests.support.chat import Site
 from tests.support.deployments import checked_cluster
@@ -193,6 +194,50 @@ async def test_a_write_outside_a_task_may_be_anybodys(cluster):
     await graph.ainvoke({"messages": [("user", "x")]}, {"configurable": {"thread_id": "after"}})
     with pytest.raises(CommandError, match=r"^2 threads .*:after, .*:before "):
         await erase(cluster)
+
+
+async def test_a_prefix_that_covers_other_data_stays(cluster):
+    await run(cluster, "annika", kind="session", name="store")  # the start of every item's key
+    await run(cluster, "bobby", kind="item", name="his")
+    kv = cluster.client.kv
+    await kv.put("my/app/annika-marie/profile", "not a session")
+    await kv.put(lookalike := "my/app/annika-marie/items/000000000001", "[]")
+    await kv.delete(lookalike)
+    before = await stored(cluster)
+    with pytest.raises(CommandError, match=r"^2 threads .*:annika-marie, .*:store "):
+        await erase(cluster)
+    assert await stored(cluster) == before
+
+
+async def test_the_documented_rights_suffice():
+    async with checked_cluster(roles=["reader"]) as cluster:
+        rules = "read,work queue", "read,write key:my/app/*"
+        await cluster.client.auth.put_role("narrow", rules)
+        await cluster.client.auth.put_user(_WORKER, ["narrow"])
+        cluster.work(agent)
+        for kind, name in ("graph", None), ("graph", "a"), ("session", "b"), ("item", "c"):
+            await (await write.submit("annika", "text completed", kind, name)).result()
+
+
+@pytest.mark.long
+async def test_a_thousand_waiting_runs():
+    async def submit(user, count):
+        names = [f"{user}-{n}" if n % 2 else None for n in range(count)]
+        return [await write.submit(user, f"{user}-text waiting", "graph", one) for one in names]
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent, slots=32)
+        others = await submit("bobby", 20)
+        await cluster.advance(seconds=5)
+        his = await stored(cluster)
+        await submit("annika", 1_000)
+        await cluster.advance(seconds=5)
+        assert len(await cluster.client.kv.get_prefix("my/app/writers/")) == 1_020
+        assert set((await erase(cluster))["nodes"].values()) == {"wiped"}
+        assert (rows_with(cluster, "annika"), await stored(cluster)) == ([], his)
+        for handle in others:
+            await handle.signal("resume", "yes")
+            await handle.result()
 
 
 async def test_copies_and_deleted_threads(cluster):
