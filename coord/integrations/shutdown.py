@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import threading
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import ExitStack, aclosing, contextmanager, suppress
 from types import FrameType
 from typing import Any, Final, TypeVar
@@ -21,6 +21,7 @@ from weakref import WeakSet
 Item = TypeVar("Item")
 
 _POLL_S: Final = 0.2
+_FLUSH_S: Final = 3.0  # for a client to take the end of its response
 _watchers: Final[dict[asyncio.AbstractEventLoop, _Watcher]] = {}  # of loops with open streams
 _signalled: Final[WeakSet[asyncio.AbstractEventLoop]] = WeakSet()
 
@@ -59,6 +60,35 @@ async def until_shutdown(source: AsyncGenerator[Item]) -> AsyncGenerator[Item]:
 
 
 @contextmanager
+def disconnect_at_shutdown(scope: Mapping[str, Any]) -> Iterator[None]:
+    """If uvicorn shuts down while the block runs, close this request's connection soon after.
+    Otherwise uvicorn waits without limit for a client that has stopped reading, such as a laptop
+    that has gone to sleep. ASGI has no way to abort a connection."""
+    is_due = False
+
+    def schedule() -> None:
+        nonlocal is_due
+        if not is_due:
+            is_due = True
+            loop = asyncio.get_running_loop()
+            for transport in _transports(_watchers[loop].servers, scope):
+                loop.call_later(_FLUSH_S, transport.abort)
+
+    with on_shutdown(schedule):
+        yield
+
+
+def _transports(servers: list[Any], scope: Mapping[str, Any]) -> Iterator[asyncio.Transport]:
+    """Middleware may copy a scope, but its `state` remains the object that uvicorn has made."""
+    for server in servers:
+        if all(one.is_serving() for one in getattr(server, "servers", ())):
+            continue  # it is another server on this loop that stops
+        for connection in server.server_state.connections:
+            if (getattr(connection, "scope", None) or {}).get("state", ()) is scope.get("state"):
+                yield connection.transport
+
+
+@contextmanager
 def on_shutdown(callback: Callable[[], None]) -> Iterator[None]:
     """Call `callback`, possibly several times, if the server shuts down while the block runs."""
     loop = asyncio.get_running_loop()
@@ -83,7 +113,7 @@ class _Watcher:
         self._loop = loop
         self._timer: asyncio.TimerHandle | None = None
         self._handlers = ExitStack()
-        self._listeners = list(_listeners())
+        self._find_servers()
         if self._listeners:
             self._poll()
         elif _is_main_thread() and callable(signal.getsignal(signal.SIGTERM)):
@@ -95,6 +125,22 @@ class _Watcher:
             self._timer.cancel()
         self._handlers.close()
 
+    def _find_servers(self) -> None:
+        """A server gives its application no reference to itself or its listeners, so this looks for
+        the tasks that run the servers' main coroutines."""
+        self.servers: list[Any] = []  # only uvicorn's
+        self._listeners: list[asyncio.AbstractServer] = []
+        for task in asyncio.all_tasks():
+            call: Any = task.get_coro()
+            while (frame := getattr(call, "cr_frame", None)) is not None:
+                match frame.f_globals.get("__name__"), frame.f_code.co_name:
+                    case "uvicorn.server", "serve":
+                        self.servers.append(server := frame.f_locals.get("self"))
+                        self._listeners += getattr(server, "servers", ())
+                    case "hypercorn.asyncio.run", "worker_serve":
+                        self._listeners += frame.f_locals.get("servers", ())
+                call = call.cr_await
+
     def _notify(self) -> None:
         for callback in self.callbacks:
             callback()
@@ -102,7 +148,7 @@ class _Watcher:
     def _poll(self) -> None:
         if not all(one.is_serving() for one in self._listeners):
             self._notify()
-            self._listeners = list(_listeners())  # another server may outlive this one on the loop
+            self._find_servers()  # another server may outlive this one on the loop
         self._timer = self._loop.call_later(_POLL_S, self._poll)
 
     def _wrap_handler(self, number: int) -> None:
@@ -122,20 +168,6 @@ class _Watcher:
 
         signal.signal(number, handler)
         self._handlers.callback(restore)
-
-
-def _listeners() -> Iterator[asyncio.AbstractServer]:
-    """Yield the listeners of the running loop's servers. A server gives its application no
-    reference to them, so this looks for the task that runs the server's main coroutine."""
-    for task in asyncio.all_tasks():
-        call: Any = task.get_coro()
-        while (frame := getattr(call, "cr_frame", None)) is not None:
-            match frame.f_globals.get("__name__"), frame.f_code.co_name:
-                case "uvicorn.server", "serve":
-                    yield from getattr(frame.f_locals.get("self"), "servers", ())
-                case "hypercorn.asyncio.run", "worker_serve":
-                    yield from frame.f_locals.get("servers", ())
-            call = call.cr_await
 
 
 def _is_main_thread() -> bool:

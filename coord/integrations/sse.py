@@ -26,7 +26,7 @@ from coord.client import (
     UnimplementedError,
 )
 from coord.client.tasks.output_position import json_fields
-from coord.integrations.shutdown import ShutdownError, until_shutdown
+from coord.integrations.shutdown import ShutdownError, disconnect_at_shutdown, until_shutdown
 
 __all__ = ["OutputResponse"]
 
@@ -69,7 +69,8 @@ class OutputResponse(Response):
                 one for one in self.raw_headers if one[0] != b"content-type"
             ]  # what the application has added, too
             response.background = self.background
-            await response(scope, receive, send)
+            with disconnect_at_shutdown(scope):
+                await response(scope, receive, send)
 
     async def _response(self, request: Request, after: str, body: AsyncGenerator[str]) -> Response:
         if after == _DONE:  # a browser reconnects after the last event, until it gets 204

@@ -21,7 +21,7 @@ from coord.web.context import web_of
 from coord.web.events import Reader, disconnected, shutting_down
 
 NAMESPACE_HEADER: Final = "Coord-Namespace"
-MAX_CONTAINERS: Final = 500_000  # parsing them takes up to 150 MB
+MAX_CONTAINERS: Final = 1 << 20  # a body has up to 8 MiB, and real data takes over 8 bytes for each
 _CHEAP_BYTES: Final = 64 * 1024
 
 T = TypeVar("T")

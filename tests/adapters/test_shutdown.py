@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import signal
 from collections.abc import AsyncGenerator
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
 import pytest
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from agentnode import Handle
+from coord.client import OutputChunk, TreeEvent
+from coord.integrations import shutdown
 from coord.integrations.shutdown import ShutdownError, until_shutdown
+from coord.integrations.sse import OutputResponse
 from tests.support.asgi import served
 
 
@@ -50,6 +56,30 @@ async def test_a_stream_ends_with_uvicorn_and_the_next_server_streams_again() ->
                 assert (await anext(lines), log) == ("first", [])
                 assert signal.getsignal(signal.SIGTERM) is handler
             assert ([line async for line in lines], log) == (["shutdown"], ["closed"])
+
+
+async def test_a_client_that_has_stopped_reading_does_not_hold_up_uvicorn(monkeypatch) -> None:
+    monkeypatch.setattr(shutdown, "_FLUSH_S", 0.01)
+    is_full, ends = asyncio.Event(), []
+
+    async def flood() -> AsyncGenerator[TreeEvent]:
+        for number in itertools.count():
+            waiting = asyncio.get_running_loop().call_later(0.2, is_full.set)
+            yield TreeEvent("t1", "", "", OutputChunk("x" * 1_000_000, 1, number), "0")
+            waiting.cancel()
+
+    async def app(scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "http":
+            handle = Mock(Handle, stream_tree=lambda after: flood())
+            await OutputResponse(handle)(dict(scope), receive, send)
+            ends.append("returned")  # uvicorn's own timeout would cancel it
+
+    async with httpx.AsyncClient(trust_env=False, verify=False, timeout=60) as http:
+        async with served(lambda _: app) as url:
+            response = await http.send(http.build_request("GET", url), stream=True)
+            await is_full.wait()
+        assert ends == ["returned"]
+        await response.aclose()
 
 
 async def test_another_server_keeps_its_signal_handler() -> None:

@@ -21,12 +21,13 @@ from coord.node.rpc import authentication
 from coord.pb import auth_pb2, etcd_rpc_pb2
 from coord.security.tokens import TokenKind, new_token
 from coord.testing import LocalCluster
+from coord.web.callers import check_anonymous_json
 from coord.web.dashboard.forms import parse_form
 from tests.support.dashboard import dashboard
 from tests.support.secured import Person, secured_node
 from tests.support.web import web_client
 
-TINY_ITEMS = b"[" + b"[]," * 600_000 + b"[]]"
+TINY_ITEMS = b"[" + b"[]," * 1_100_000 + b"[]]"
 SUBMIT = b'{"tasks": [{"queue": "q", "payload": %s}]}' % TINY_ITEMS
 
 
@@ -41,7 +42,7 @@ async def test_coord_web_parses_many_items_only_for_a_known_user() -> None:
                 assert (await http.post(path, content=SUBMIT, headers=stranger)).status_code == 401
             for path in "/coord.v1.Auth/Login", "/v3/auth/authenticate":
                 assert "needs no credentials" in (await http.post(path, content=SUBMIT)).text
-            assert tracemalloc.get_traced_memory()[1] < 30_000_000  # parsing one takes 40 MB
+            assert tracemalloc.get_traced_memory()[1] < 30_000_000  # parsing one takes 70 MB
         finally:
             tracemalloc.stop()
         await d.cluster.client.auth.put_user("dana", ["admin"])
@@ -58,8 +59,12 @@ async def test_an_unsecured_coord_web_limits_the_items_that_it_parses() -> None:
     async with LocalCluster() as cluster, web_client(cluster.client.endpoints) as http:
         refused = await http.post("/coord.v1.Tasks/Submit", content=SUBMIT)
         assert (refused.status_code, "arrays and objects" in refused.text) == (413, True)
-        text = b'{"tasks": [{"queue": "q", "payload": "%s"}]}' % (b"[" * 600_000)
+        text = b'{"tasks": [{"queue": "q", "payload": "%s"}]}' % (b"[" * 1_100_000)
         assert (await http.post("/coord.v1.Tasks/Submit", content=text)).status_code == 200
+
+
+def test_a_full_body_of_real_data_is_within_that_limit() -> None:
+    check_anonymous_json(b"[%s[]]" % (b"[123,456]," * 830_000))  # the edges of a graph
 
 
 async def test_forms_decode_as_the_standard_library_does() -> None:

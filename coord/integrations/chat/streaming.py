@@ -14,7 +14,7 @@ from coord.client import CoordError
 from coord.integrations.chat.conversation import Conversation
 from coord.integrations.chat.parts import Exchange
 from coord.integrations.chat.protocols.base import Protocol
-from coord.integrations.shutdown import ShutdownError, until_shutdown
+from coord.integrations.shutdown import ShutdownError, disconnect_at_shutdown, until_shutdown
 
 PRIVATE: Final = {"cache-control": "no-store, no-transform", "x-accel-buffering": "no"}
 UNAVAILABLE: Final = "The chat is unavailable. Send the request again."
@@ -34,7 +34,8 @@ class TurnStream(StreamingResponse):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async with aclosing(self._events):  # Starlette leaves this to the garbage collector
-            await super().__call__(scope, receive, send)
+            with disconnect_at_shutdown(scope):
+                await super().__call__(scope, receive, send)
 
 
 async def _events(

@@ -12,9 +12,12 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from coord.integrations.bodies import RequestLimits
-from coord.integrations.shutdown import on_shutdown
+from coord.integrations.shutdown import disconnect_at_shutdown, on_shutdown
 
 _GRACE_S: Final = 1.0  # for requests in progress at shutdown
+_MAX_VALUES: Final = (
+    500_000  # the SDK accepts 4 MiB, and real data takes more than 8 bytes for each
+)
 _LOCAL_HOSTS: Final = ("127.0.0.1", "localhost", "[::1]")
 
 
@@ -30,7 +33,7 @@ def http_app(server: Any, *, secret: str = "") -> ASGIApp:
         stateless_http=True, json_response=True, transport_security=security
     )
     if not secret:
-        app = RequestLimits(app)
+        app = RequestLimits(app, max_values=_MAX_VALUES)
 
     async def guarded(scope: Scope, receive: Receive, send: Send) -> None:
         if secret and scope["type"] != "lifespan" and not _presents(Headers(scope=scope), secret):
@@ -61,7 +64,7 @@ async def _serve_until_shutdown(app: ASGIApp, scope: Scope, receive: Receive, se
 
     try:
         async with limit:
-            with on_shutdown(stop):
+            with on_shutdown(stop), disconnect_at_shutdown(scope):
                 await app(scope, receive, send_and_note)
     except TimeoutError:
         if not limit.expired():

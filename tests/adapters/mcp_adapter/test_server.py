@@ -218,9 +218,12 @@ async def test_http_checks_the_secret_the_origin_and_the_host(
             (await http.post(f"{url}/mcp", json=request, headers=one)).status_code
             for one in attempts
         ]
-        many = await http.post(f"{url}/mcp", json=request | {"params": {"a": [0] * 30_000}})
+        vectors, many = [
+            await http.post(f"{url}/mcp", json=request | {"params": {"a": value}})
+            for value in ([[0.5] * 1_536] * 100, [0] * 600_000)
+        ]
     assert found == statuses
-    assert many.status_code == (401 if secret else 413)
+    assert (vectors.status_code, many.status_code) == ((401, 401) if secret else (200, 413))
 
 
 async def test_a_subscription_and_a_wait_end_when_the_server_shuts_down() -> None:
