@@ -41,6 +41,7 @@ OutputEvent: TypeAlias = OutputChunk | OutputReset | OutputGap | OutputEnd
 class TreeEvent(NamedTuple):
     """An event in the output of a task or one of its descendants. `type` is that task's type, and
     `parent_task_id` is empty for the root. To resume after this event, pass `position` as `after`.
+    An `OutputGap` with an empty `task_id` means that children of that parent have been purged.
     """
 
     task_id: str

@@ -1197,6 +1197,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TransferLeaderRequest.target": "Empty = the most up-to-date follower.",
     "coord.v1.TreeTask.fencing_token": "Of its latest attempt; 0 = it has never run.",
     "coord.v1.TreeTask.parent_task_id": "The nearest task above it; empty for the root.",
+    "coord.v1.TreeTask.task_id": "Empty for an entry that represents all purged children of a task, with their latest token.",
     "coord.v1.TriggerScheduleRequest.force": "Start a run even if the previous one has not finished and the overlap policy is not ALLOW.",
     "coord.v1.TriggerScheduleResponse.run_id": "The ID of the task or workflow.",
     "coord.v1.UnsubscribeResponse.deleted": "False if there was nothing to delete.",

@@ -134,7 +134,9 @@ class TreeReading:
             if task.fencing_token > self._found:
                 self._found = task.fencing_token
                 self._ahead.pop(task.task_id, None)
-            if is_new:
+            if is_new and not task.task_id:  # purged children, of which one is new to this reader
+                yield self._event(_Open(task), OutputGap(None))
+            elif is_new:
                 self._has_root = self._has_root and task.task_id != root_id
                 yield self._begin(task)
 

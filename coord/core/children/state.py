@@ -32,7 +32,8 @@ class ChildTables:
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.family.links, self.family.jobs, self.family.unlinked, self.family.retries]
+        family = self.family
+        return [family.links, family.jobs, family.unlinked, family.retries, family.purged]
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
@@ -44,7 +45,7 @@ def tables_size(tables: ChildTables) -> int:
     """Return the bytes of all rows."""
     family = tables.family
     rows = family.links.size + family.jobs.size + family.unlinked.size + family.retries.size
-    return rows * _ROW_BYTES
+    return (rows + family.purged.size) * _ROW_BYTES
 
 
 def check(state: State) -> None:
@@ -58,6 +59,8 @@ def check(state: State) -> None:
         invariant(is_unlinked, "inherited labels go with their task", serial)
     for serial in family.retries:
         invariant(serial in state.tasks, "the record of a retry goes with its task", serial)
+    for serial in family.purged:
+        invariant(serial in state.tasks, "the record of purged children goes with its task", serial)
     by_parent: dict[int, list[int]] = {}
     for child, link in family.links.items():
         by_parent.setdefault(link.parent, []).append(child)

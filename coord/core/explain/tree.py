@@ -21,10 +21,12 @@ _STEPS_PER_SUCCESSOR: Final = 16  # `merged_into` follows this many links
 
 class Tree(NamedTuple):
     """The tasks, root first, each with the serial of the nearest task above it. `is_finished` says
-    that all of them and all workflows among them have finished."""
+    that all of them and all workflows among them have finished. `gaps` has each task that has lost
+    children to a purge, after the latest revision at which one of those ran."""
 
     tasks: list[tuple[Task, int]]
     is_finished: bool
+    gaps: list[tuple[int, int]]
 
 
 def tree_of(state: State, root: Task, caller: Grants | None) -> Tree | None:
@@ -53,7 +55,9 @@ def tree_of(state: State, root: Task, caller: Grants | None) -> Tree | None:
             if caller is None or caller.may(Verb.READ, Thing.WORKFLOW, definition):
                 is_finished = is_finished and workflow.state in TERMINAL
                 stack.append((_parts_of(flows, workflow), parent))
-    return Tree(tasks, is_finished)
+    purged = state.task_tables.family.purged
+    gaps = [(purged[task.serial], task.serial) for task, _ in tasks if task.serial in purged]
+    return Tree(tasks, is_finished, gaps)
 
 
 def _parts_of(flows: FlowTables, workflow: Workflow) -> Iterator[int]:

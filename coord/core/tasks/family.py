@@ -12,11 +12,14 @@ from enum import IntEnum
 from typing import Final
 
 from coord.common.records import NamedTuple, dataclass
+from coord.core.base.context import Context
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.tasks.records import Task
 
 CHILDREN_LEVEL: Final = 8
+_PURGED_LEVEL: Final = 10
 TASK_SIGNAL: Final = "$task:"
 WORKFLOW_SIGNAL: Final = "$workflow:"
 """Followed by the id of a child, these name the signal that tells the parent of its end."""
@@ -68,9 +71,10 @@ class FamilyJob(NamedTuple):
 class Family:
     """The links, and the jobs that are still to be done."""
 
-    __slots__ = ("children", "jobs", "links", "retries", "unlinked")
+    __slots__ = ("_tasks", "children", "jobs", "links", "purged", "retries", "unlinked")
 
-    def __init__(self) -> None:
+    def __init__(self, tasks: Table[int, Task]) -> None:
+        self._tasks = tasks
         self.links: Table[int, Link] = Table("children", _encode_link, _decode_link, place=600)
         self.jobs: Table[int, FamilyJob] = Table(
             "children_jobs", _encode_job, _decode_job, place=610
@@ -81,7 +85,12 @@ class Family:
         )
         # The revision of a parent's last retry: see `coord.core.tasks.lifecycle.descendants`
         self.retries: Table[int, int] = Table(
-            "retried_parents", _encode_retry, _decode_retry, place=630
+            "retried_parents", _encode_revision, _decode_revision, place=630
+        )
+        # The latest revision at which a purged child ran, so that a reader of the parent's tree
+        # knows whether it has missed one: see `coord.core.explain.tree`
+        self.purged: Table[int, int] = Table(
+            "purged_children", _encode_revision, _decode_revision, place=635
         )
         # ---- derived
         self.children: ShardedDict[int, SortedKeys[int]] = ShardedDict()  # by parent
@@ -104,8 +113,11 @@ class Family:
         link = self.links.get(task)
         return (self.unlinked.get(task) or ()) if link is None else link.inherited
 
-    def remove(self, child: int) -> None:
-        """Remove the rows of a task or workflow that is purged, if it has any."""
+    def remove(self, ctx: Context, child: int, ran_at: int) -> None:
+        """Remove the rows of a task or workflow that is purged, if it has any. `ran_at` is the
+        task's last fencing token, or the revision at which the workflow ended."""
+        if self.purged.size and child in self.purged:
+            ran_at = max(ran_at, self.purged.remove(child))
         if self.unlinked.size and child in self.unlinked:
             self.unlinked.remove(child)
         if self.retries.size and child in self.retries:
@@ -117,6 +129,11 @@ class Family:
         siblings.remove(child)
         if not len(siblings):
             self.children.discard(parent)
+        if ctx.level >= _PURGED_LEVEL and ran_at and parent in self._tasks:
+            if parent in self.purged:
+                self.purged.replace(parent, max(ran_at, self.purged[parent]))
+            else:
+                self.purged.insert(parent, ran_at)
 
     def child_ended(self, child: int, signal: str) -> None:
         """Have the parent of a task or workflow notified, if it has called it."""
@@ -164,11 +181,11 @@ def _decode_link(row: GivenRow) -> tuple[int, Link]:
     return row[0], link
 
 
-def _encode_retry(parent: int, revision: int) -> Row:
+def _encode_revision(parent: int, revision: int) -> Row:
     return (parent, revision)
 
 
-def _decode_retry(row: GivenRow) -> tuple[int, int]:
+def _decode_revision(row: GivenRow) -> tuple[int, int]:
     return row[0], row[1]
 
 

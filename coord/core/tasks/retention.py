@@ -262,7 +262,7 @@ def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task
     queue.completed_size -= task.size
     take_off(ctx, tables, queue, task)
     leave_journal(tables, task)
-    tables.family.remove(serial)
+    tables.family.remove(ctx, serial, task.token)
     tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)

@@ -127,7 +127,7 @@ class TaskTables:
             "namespace_quotas", encode_namespace_quota, decode_namespace_quota, place=220
         )
         self.declared = Declarations(scheduling.versions)  # its own domain lists its tables
-        self.family = Family()  # `coord.core.children` lists its tables
+        self.family = Family(self.tasks)  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.attachments` these
         self.extensions = Extensions()  # and `coord.core.extensions` these
         self.cache = ResultCache()  # and `coord.core.cache` these

@@ -29,6 +29,7 @@ from coord.core.explain import tree
 from coord.integrations.sse import OutputResponse
 from coord.node.rpc.services.tasks import tree as tree_pages
 from coord.testing import LocalCluster
+from tests.support.deployments import check_state, checked_cluster
 
 agent = Agent()
 
@@ -193,6 +194,30 @@ async def test_the_tasks_of_child_workflows_are_included(cluster: LocalCluster) 
     assert {one.parent_task_id for one in events if one.type == "say"} == {handle.task_id}
 
 
+@pytest.mark.parametrize("child", [say, inner])
+async def test_a_purged_child_is_a_gap_for_the_readers_that_missed_it(child: Any) -> None:
+    @(local := Agent()).task(durable_output=True, retention_ms=30 * 86_400_000)
+    async def parent(ctx: Context) -> None:
+        await ctx.sleep(2_000)
+        await ctx.call(child, "a b")
+        await ctx.sleep(60_000)
+        ctx.emit("kept")
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        cluster.work(local)
+        whole = await read(handle := await parent.submit())
+        assert texts(whole) == ["a b ", "kept"]
+        await cluster.advance(days=8)
+        for events in await read(handle), await reconnecting(handle):
+            assert texts(events) == ["[gap]", "kept"]
+            assert ("", "", handle.task_id, OutputGap(None)) in [one[:4] for one in events]
+        assert texts(whole[:1] + await read(handle, whole[0].position)) == ["[gap]", "kept"]
+        assert await read(handle, whole[-1].position) == []
+        check_state(cluster)
+        await cluster.advance(days=23)  # the record goes with the parent
+
+
 async def test_the_root_is_the_task_that_replaces_a_debounced_one(cluster: LocalCluster) -> None:
     @(local := Agent()).task(durable_output=True, debounce=Debounce(key("user"), quiet_ms=5_000))
     async def latest(ctx: Context, user: str, word: str) -> None:
@@ -246,5 +271,6 @@ async def test_a_browser_resumes_with_the_last_event_id(cluster: LocalCluster) -
                     shown[data["task_id"]] += data["value"]
             assert (sorted(shown.values()), one["event"]) == (TEAM, "done")
         assert json.loads(whole[-2]["data"])["state"] == "completed"
+        assert (await get(f"{path}?after={whole[-3]['id']}"))[1] == whole[-2:]  # a new EventSource
         statuses = [await get(path, whole[-1]["id"]), await get(path, "junk"), await get("/t99999")]
         assert [status for status, _ in statuses] == [204, 400, 404]

@@ -147,7 +147,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
         del tables.finished[serial]
     elif task.state is COMPLETED:
         queue.kept_by_flows -= 1
-    tables.family.remove(serial)
+    tables.family.remove(ctx, serial, task.token)
     tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)

@@ -234,7 +234,7 @@ def begin_purge(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     parent, place, _ = workflow.parent
     if parent:
         tables.jobs.append(Job(JobKind.CHILD_ENDED, parent, place, workflow.serial))
-    tables.tasks.family.remove(workflow.serial)
+    tables.tasks.family.remove(ctx, workflow.serial, workflow.mod_revision)
     tables.tasks.boards.workflow_purged(ctx, workflow.name[0], workflow.serial)
     tables.by_name.pop(workflow.name)
     tables.attributes.remove(workflow, tables.stored(workflow).definition.name)

@@ -26,23 +26,28 @@ def tree_page(tree: Tree | None, request: pb.ListTreeRequest) -> pb.ListTreeResp
     if not tree.tasks:  # it was replaced by a task in another queue
         raise errors.denied(f"the caller may not read the task that replaced {request.task_id}")
     named = {tree.tasks[0][0].serial, *map(serial_of, request.task_ids)}
-    listed = [one for one in tree.tasks if one[0].serial in named]
-    newer = [
-        one for one in tree.tasks if one[0].token > request.after and one[0].serial not in named
+    listed = [(task.token, task, parent) for task, parent in tree.tasks if task.serial in named]
+    newer: list[tuple[int, Task | None, int]] = [
+        (task.token, task, parent)
+        for task, parent in tree.tasks
+        if task.token > request.after and task.serial not in named
     ]
-    listed += heapq.nsmallest(PAGE_TASKS, newer, key=lambda one: one[0].token)
+    newer += [(ran_at, None, parent) for ran_at, parent in tree.gaps if ran_at > request.after]
+    first = heapq.nsmallest(PAGE_TASKS, newer, key=lambda one: one[0])
     return pb.ListTreeResponse(
-        tasks=[_shown(*one) for one in listed],
+        tasks=[_shown(*one) for one in (*listed, *first)],
         more=len(newer) > PAGE_TASKS,
         is_finished=tree.is_finished,
     )
 
 
-def _shown(task: Task, parent: int) -> pb.TreeTask:
+def _shown(token: int, task: Task | None, parent: int) -> pb.TreeTask:
+    if task is None:
+        return pb.TreeTask(parent_task_id=task_id_of(parent), fencing_token=token, is_finished=True)
     return pb.TreeTask(
         task_id=task.task_id,
         parent_task_id=task_id_of(parent) if parent else "",
         type=task.type,
-        fencing_token=task.token,
+        fencing_token=token,
         is_finished=task.finished,
     )
