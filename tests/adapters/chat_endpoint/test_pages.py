@@ -98,12 +98,12 @@ def declare(agent: Agent, released: asyncio.Condition):
     return reply
 
 
-@pytest.mark.parametrize("script", ["use_chat.mjs", "copilotkit.mjs"])
+@pytest.mark.parametrize("script", ["use_chat.mjs", "chat_page.mjs", "copilotkit.mjs"])
 async def test_a_page(script, tmp_path):
     command = [needs_node(), NODE_DIR / script, tmp_path]
     (tmp_path / "node_modules").symlink_to(NODE_DIR / "node_modules")
     (tmp_path / "package.json").write_text('{"type": "module"}')
-    for block in Page("guides/chat-front-ends.md").blocks("js"):
+    for block in Page("guides/chat-front-ends.md").blocks("jsx?"):
         (tmp_path / block.split()[1]).write_text(block)
     agent, released = Agent(), asyncio.Condition()
     reply = declare(agent, released)
