@@ -129,6 +129,14 @@ await run({
     assert.deepEqual(calls, [{ digits: 1 }, { digits: 2 }]);
   },
 
+  async toolWithoutFollowUp(id) {
+    const page = await open(id, { tools: [{ name: "locate", handler: async () => "Oslo", followUp: false }] });
+    await page.say("where");
+    await page.say("a");
+    const ended = "The turn ended before this call had a result.";
+    await page.shows(["where", "locate", "Oslo", "locate", ended, "a", "1: where, a"]);
+  },
+
   async reasoning(id) {
     const page = await open(id);
     page.say("think");

@@ -156,6 +156,26 @@ await run({
     await page.shows(["flaky", "tool-count:1+1: flaky", "b", "3: flaky, b"]);
   },
 
+  async staleTab(id) {
+    const stale = await open("stock", id);
+    await stale.say("a");
+    await (await open("stock", id)).say("b");
+    await stale.chat.resumeStream();
+    await stale.has(["a", "1: a", "2: a, b"], "ready");
+    await stale.chat.regenerate();
+    assert.equal(stale.chat.error.statusCode, 409);
+    assert.deepEqual(texts(await stored(id)), ["a", "1: a", "b", "2: a, b"]);
+  },
+
+  async editWithAttachments(id) {
+    const file = { type: "file", mediaType: "image/png", filename: "a.png", url: `data:image/png;base64,${PNG}` };
+    await (await open("stock", id)).say("see", { files: [file] });
+    const page = await open("stock", id);
+    const { id: messageId, parts } = page.chat.messages[0];
+    await page.say("look", { messageId, files: parts.filter((part) => part.type === "file") });
+    await page.shows(["file:image/png+look", "2: look [a.png 70]"]);
+  },
+
   async refusals(id) {
     const page = await open("guide", id);
     await page.say("pay");

@@ -133,7 +133,7 @@ async def test_a_finished_turn_is_resumed_although_another_tab_has_loaded_it(sit
     assert (await site.call("GET", f"{site.path}/stream")).shown == ["answer 1"]
     await site.say("fail")
     call = await site.call("GET", f"{site.path}/stream")
-    assert [one["type"] for one in call.events[-2:]] == ["message-metadata", "finish"]
+    assert call.events[-1] == {"type": "finish", "finishReason": "error"}
 
 
 @pytest.mark.parametrize(("text", "runs"), [("a", 2), ("silent", 1)])

@@ -190,10 +190,8 @@ class Vercel(Protocol):
         elif status == "stopped":
             yield {"type": "abort"}
         else:
-            yield {
-                "type": "finish",
-                "finishReason": "tool-calls" if status == "running" else "stop",
-            }
+            reason = {"running": "tool-calls", "failed": "error"}.get(status, "stop")
+            yield {"type": "finish", "finishReason": reason}
 
 
 def _status(status: str) -> Event:
