@@ -133,7 +133,7 @@ await run({
     const page = await open(id, { tools: [{ name: "locate", handler: async () => "Oslo", followUp: false }] });
     await page.say("where");
     await page.say("a");
-    const ended = "The turn ended before this call had a result.";
+    const ended = "The turn ended before this call had a result. It may have taken effect.";
     await page.shows(["where", "locate", "Oslo", "locate", ended, "a", "1: where, a"]);
   },
 

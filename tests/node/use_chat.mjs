@@ -163,7 +163,7 @@ await run({
     await stale.chat.resumeStream();
     await stale.has(["a", "1: a", "2: a, b"], "ready");
     await stale.chat.regenerate();
-    assert.equal(stale.chat.error.statusCode, 409);
+    await eventually(() => assert.equal(stale.chat.error?.statusCode, 409));
     assert.deepEqual(texts(await stored(id)), ["a", "1: a", "b", "2: a, b"]);
   },
 

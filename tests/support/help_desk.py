@@ -34,6 +34,7 @@ TOOLS = {"order": "lookup", "buy": "buy", "where": "locate"}  # by the user's me
 TOOLS["all"] = "buy locate locate"  # in one response, which only the frameworks handle
 PNG = Upload("image/png", b"\x89PNG\r\n\x1a\n" + bytes(range(256)) * 800, "a.png")
 PDF = Upload("application/pdf", b"%PDF-1.4\n" + bytes(range(255, -1, -1)) * 800, "a.pdf")
+CUT_PDF = Upload("application/pdf", b"%PDF-1.4 cut", "cut.pdf")  # which the provider refuses
 
 
 class BlockedError(Exception):
@@ -171,6 +172,8 @@ class Desk:
         if fault := fault_in(messages):
             self.faults.append(fault)
             return httpx2.Response(400, json={"error": {"message": fault}})
+        if base64.b64encode(CUT_PDF.data) in request.content:
+            return httpx2.Response(400, json={"error": {"message": "the file is damaged"}})
         last, number = text_in(messages[-1]), len(self.prompts)
         text, tool = (
             {"code": f"It is {SECRET} today."}.get(last, f"Answer {number}."),

@@ -15,14 +15,13 @@ from coord.client import Client, JournalEntry, JournalState, NotFoundError, Perm
 from coord.client.journal_types import CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.client.tasks.recovery.rewinding import can_retry_from
-from coord.integrations.chat.parts import Exchange
+from coord.integrations.chat.parts import TASK_ID, Exchange
 
 TRANSCRIPT_CALL: Final = "chat transcript"  # the key of the send with which a turn ends
 KEEPS_STATE: Final = "chat keeps state"  # the key of a step that makes a turn irreplaceable
 _RESTART_HINT: Final = "restart;"
 _MAX_TASKS: Final = 200
 _CHILD_START: Final = re.compile(r"child \S+ (start|hedge) \d+$")
-_TASK_ID: Final = re.compile(r"t\d+")
 UNFINISHED: Final = "started a task that had not finished"
 _UNKNOWN: Final = "may have performed an action, and its record is no longer available"
 
@@ -55,7 +54,7 @@ async def action_of(client: Client, task_id: str) -> str:
                 if _CHILD_START.match(entry.key):
                     children.append(await _outcome(client, name, entry))
             children = [one for one in children if isinstance(one, str)]
-            if run.children > len(children) or not all(map(_TASK_ID.fullmatch, children)):
+            if run.children > len(children) or not all(map(TASK_ID.fullmatch, children)):
                 return "submitted a task or ran a workflow"
             left += children
     except (NotFoundError, PermissionDeniedError):

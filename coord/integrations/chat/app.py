@@ -109,8 +109,9 @@ class _Endpoint:
             protocol = self._protocol(post, self._files_url(request, name))
             conversation = await self._conversation(name)
             await conversation.extend(protocol.resent_turns)
+            turn = _replied_to(conversation, post)
             if message is None:
-                turn = _latest(conversation)
+                turn = turn if turn and turn.status != "running" else _latest(conversation)
             else:
                 if protocol.asks_again(message.id, conversation.turns):
                     message = message._replace(intent="regenerate")
@@ -210,6 +211,15 @@ async def _results(conversation: Conversation, post: Post) -> list[Decision]:
         for call in turn.asking
         if call.in_browser and call.id in post.results
     ]
+
+
+def _replied_to(conversation: Conversation, post: Post) -> Exchange | None:
+    """Return the turn whose question a request answers. A page repeats its decision for as long as
+    a response neither refuses nor settles it."""
+    turn = next((one for one in conversation.turns if one.task_id == post.replies_to), None)
+    if post.replies_to and turn is None:
+        raise ChatError(409, "This answer is no longer current. Reload the conversation.")
+    return turn
 
 
 def _latest(conversation: Conversation) -> Exchange | None:

@@ -26,7 +26,7 @@ _SIGNATURES: Final = {
     "image/jpeg": rb"\xff\xd8\xff",
     "image/gif": rb"GIF8[79]a",
     "image/webp": rb"RIFF....WEBP",
-    "application/pdf": rb".{0,1024}?%PDF-",
+    "application/pdf": rb"(?:.{0,1024}?[\r\n])?[^!-~]{0,16}%PDF-",
 }
 
 _cache: Final[dict[tuple[str, str], bytes]] = {}  # by topic and ID, least recently used first
@@ -42,13 +42,14 @@ class Upload(NamedTuple):
     def checked(self) -> Upload:
         """Return the file as it is stored. A provider rejects data that is not of its declared
         type, which would fail every later turn too, so the data decides the type."""
+        name = "".join(filter(str.isprintable, self.name[:_MAX_NAME_CHARS]))
+        which = f"The attachment {name!r}" if name else "An attachment"
         if len(self.data) > MAX_FILE_BYTES:
-            raise ChatError(413, f"An attachment exceeds {MAX_FILE_BYTES >> 20} MiB.")
+            raise ChatError(413, f"{which} exceeds {MAX_FILE_BYTES >> 20} MiB.")
         for media_type, signature in _SIGNATURES.items():
             if re.match(signature, self.data, re.DOTALL):
-                name = "".join(filter(str.isprintable, self.name[:_MAX_NAME_CHARS]))
                 return Upload(media_type, self.data, name)
-        raise ChatError(415, "An attachment must be a PDF, or a PNG, JPEG, GIF or WebP image.")
+        raise ChatError(415, f"{which} is not a PDF, or a PNG, JPEG, GIF or WebP image.")
 
 
 def digest_of(file: Upload | File) -> str:
@@ -80,14 +81,17 @@ async def read_file(client: Client, topic: str, file_id: str) -> File:
 
 async def with_data(client: Client, topic: str, turns: Sequence[Exchange]) -> list[Exchange]:
     """Return turns as their handler gets them. The last has all its files, and the others have the
-    newest files that fit into a prompt, and a note in place of each older one."""
+    newest files that fit into a prompt, and a note in place of each older one. A turn that
+    failed without an answer also gets notes, because its file may be what the provider refuses."""
     found: list[Exchange] = []
     left = _PROMPT_BYTES
     for turn in reversed(turns):
         files, texts = [], [turn.text]
+        has_answer = any(one.kind != "data" for one in turn.parts)
+        is_suspect = turn.status == "failed" and not has_answer
         for file in turn.files:
-            left -= file.size
-            if left >= 0 or not found:
+            left -= 0 if is_suspect else file.size
+            if not found or (left >= 0 and not is_suspect):
                 files.append(file._replace(data=await _cached(client, topic, file.id)))
             else:
                 texts.append(f"[Attachment omitted: {file.name or file.media_type}]")

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+import re
 from base64 import b64encode
 from collections.abc import Iterable
 from typing import Any, Final, Literal, NamedTuple
 
 Status = Literal["running", "completed", "stopped", "failed"]
 
-NO_RESULT: Final = "The turn ended before this call had a result."
+TASK_ID: Final = re.compile(r"t\d+")
+_NOT_RUN: Final = "The turn ended before this call had a result."
+NO_RESULT: Final = f"{_NOT_RUN} It may have taken effect."
 WITHHELD: Final = "withheld"  # the data that says that the user's message was not accepted
 
 
@@ -70,7 +73,8 @@ class Part(NamedTuple):
             return self
         if self.kind in ("text", "reasoning"):
             return self._replace(state="done")
-        return self._replace(state="failed", output=NO_RESULT, approval="")
+        why = _NOT_RUN if self.state == "asking" and not self.in_browser else NO_RESULT
+        return self._replace(state="failed", output=why, approval="")
 
     def record(self) -> dict[str, Any]:
         """Return the JSON data that is stored. Release 0.4.0 takes an unknown kind for a tool call,

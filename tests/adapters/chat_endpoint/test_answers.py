@@ -23,6 +23,7 @@ from coord.integrations.chat.protocols.ag_ui import AgUi
 from coord.integrations.openai_agents import CoordSession
 from coord.testing import crash_everywhere
 from tests.support.help_desk import (
+    CUT_PDF,
     FRAMEWORKS,
     KINDS,
     PDF,
@@ -235,6 +236,17 @@ async def test_reasoning_is_private_or_a_part_of_its_own(cluster, kind, is_shown
     assert desk.told == ["hi", "Answer 1.", "bye"]
 
 
+async def test_only_a_stopped_call_that_had_begun_may_have_taken_effect(cluster):
+    desk = Desk(cluster, "pydantic_ai")
+    turn = await desk.send("order")
+    await desk.looked_up.wait()
+    await cluster.advance(seconds=5)
+    await desk.stop(turn)
+    await desk.stop(await desk.say("buy"))
+    await desk.say("hi")
+    assert ["taken effect" in one for one in desk.told if "turn ended" in one] == [True, False]
+
+
 # ---- browser tools
 
 
@@ -275,6 +287,14 @@ async def test_a_page_sees_a_browser_call_only_when_its_result_is_awaited(cluste
 
 
 # ---- attachments and summaries
+
+
+@each_kind
+async def test_a_file_that_the_provider_refuses_fails_only_its_own_turn(cluster, kind):
+    desk = Desk(cluster, kind)
+    turns = [await desk.say("a", PNG), await desk.say("b", CUT_PDF), await desk.say("c")]
+    assert [one.status for one in turns] == ["completed", "failed", "completed"]
+    assert desk.attached == [PNG.data]
 
 
 @each_kind

@@ -47,7 +47,7 @@ async def test_only_the_approved_tool_and_the_last_model_call_run(
 def regenerate(site: Site, text: str, message_id: str):
     message = {"id": message_id, "role": "user", "parts": [{"type": "text", "text": text}]}
     body = {"id": site.name, "messages": [message], "trigger": "regenerate-message"}
-    return site.call("POST", "/vercel", body)
+    return site.call("POST", "/vercel", {**body, "messageId": message_id})
 
 
 @pytest.mark.slow

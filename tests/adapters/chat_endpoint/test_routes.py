@@ -105,7 +105,10 @@ async def test_links_and_other_files_are_refused(site):
             run(site, user([{"type": "image", "source": {"type": "url", "value": link}}])),
             run(site, user([{"type": "image"}])),
         ],
-        415: [attach(site, data_url(b"<svg onload='alert(1)'/>"))],
+        415: [
+            attach(site, data_url(data))
+            for data in (b"<svg onload='a()'/>", b"the %PDF-1.4 header")
+        ],
     }
     for status, calls in cases.items():
         assert [(await one).status for one in calls] == [status] * len(calls)

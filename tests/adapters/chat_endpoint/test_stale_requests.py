@@ -27,7 +27,7 @@ async def site(cluster):
 
     cluster.work(agent)
     found = Site(reply)
-    found.runs = runs
+    found.runs, found.task = runs, reply
     return found
 
 
@@ -125,3 +125,17 @@ async def test_an_ag_ui_client_gets_the_calls_of_a_replaced_turn_also_after_a_re
         shown = [one for one in call.events if one["type"] == "ACTIVITY_SNAPSHOT"]
         assert [(one["activityType"], one["content"]) for one in shown] == [("replaced", notice)]
     assert json.loads((await site.call("GET", "/ag-ui/ada")).text)[1]["content"] == notice
+
+
+@pytest.mark.parametrize("is_whole", [False, True])
+async def test_a_decision_of_a_stale_tab_gets_its_own_turn_or_a_refusal(cluster, site, is_whole):
+    await send(site, "buy")
+    messages = [*(await site.messages())[:is_whole], await site.decided(True)]
+    await send(site, "a", "n")
+    assert (await site.post(*messages)).shown == [("buy", "tea", "output-error")]
+    await send(site, "b", messageId="m")
+    assert (await site.post(*messages)).status == 409
+    conversation = await site.task._chat.open(cluster.client, "ada")
+    await cluster.client.topics.delete(conversation.topic)
+    assert (await site.post(*messages)).status == 409
+    assert (await site.messages(), site.runs) == ([], ["a", "b"])

@@ -67,6 +67,7 @@ class Post(NamedTuple):
     conversation: str
     decisions: Sequence[Decision] = ()
     results: Mapping[str, Result] = {}  # by the IDs of the calls
+    replies_to: str = ""  # the task ID of the turn that these are for, if the request names it
     is_page_load: bool = False  # an earlier failure is not an error of this request
     may_be_retry: bool = False  # the client has no other way to ask for one
     unfinished: Container[str] | None = ()  # answers that it holds in part; None: those that run

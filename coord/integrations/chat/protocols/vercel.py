@@ -9,7 +9,7 @@ from typing import Annotated, Any, ClassVar, Final
 from pydantic import Field
 
 from coord.integrations.chat.conversation import Decision
-from coord.integrations.chat.parts import ChatError, Exchange, File, Part, to_json
+from coord.integrations.chat.parts import TASK_ID, ChatError, Exchange, File, Part, to_json
 from coord.integrations.chat.posting import Message
 from coord.integrations.chat.protocols.base import (
     Event,
@@ -117,12 +117,14 @@ class Vercel(Protocol):
         ]
         # A page that does not send a tool's result by itself sends it with the next message.
         results = answers[-1].results() if answers else {}
+        is_reply = messages[-1].role == "assistant" and bool(decisions or results)
         # The transport in the AI SDK's documentation omits the trigger.
         is_bare = request.message is not None and not request.trigger
         post = Post(
             conversation,
             decisions,
             results,
+            replies_to=messages[-1].id if is_reply and TASK_ID.fullmatch(messages[-1].id) else "",
             may_be_retry=is_bare,
             unfinished=None
             if request.message
