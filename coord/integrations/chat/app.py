@@ -216,10 +216,10 @@ async def _results(conversation: Conversation, post: Post) -> list[Decision]:
 def _replied_to(conversation: Conversation, post: Post) -> Exchange | None:
     """Return the turn whose question a request answers. A page repeats its decision for as long as
     a response neither refuses nor settles it."""
-    turn = next((one for one in conversation.turns if one.task_id == post.replies_to), None)
-    if post.replies_to and turn is None:
+    turns = {one.task_id: one for one in conversation.turns}
+    if post.replies_to and (not turns or post.replies_to in conversation.records.hidden()):
         raise ChatError(409, "This answer is no longer current. Reload the conversation.")
-    return turn
+    return turns.get(post.replies_to)
 
 
 def _latest(conversation: Conversation) -> Exchange | None:

@@ -14,7 +14,7 @@ import pydantic_core
 
 from agentnode.replay.chat import MARKER
 from coord.integrations.agent_steps import digest
-from coord.integrations.chat.parts import WITHHELD, Part
+from coord.integrations.chat.parts import UNDECIDED, WITHHELD, Part
 
 BROWSER: Final = "$browser:"
 """Followed by a tool's name, this is the approval by which a task waits for the page to run it."""
@@ -67,6 +67,7 @@ class Fold:
         self._count = 0
         self._ids: dict[str, str] = {}  # by the keys that markers use
         self._calls: set[str] = set()  # tool parts that are more than a request for approval
+        self._undecided: set[str] = set()  # tool parts whose approval has had no answer
         self._text: _Text | None = None  # where plain text goes
         self._open: dict[str, _Draft] = {}
         self._confirmed: dict[str, _Draft] = {}
@@ -85,6 +86,9 @@ class Fold:
                 if name not in retracted:
                     grows = item is self._text or name in growing
                     yield Part(name, item.kind, item.joined(), "", "running" if grows else "done")
+                continue
+            if is_final and name in self._undecided and isinstance(item, Part):
+                yield item if item.has_ended else item.ended()._replace(output=UNDECIDED)
                 continue
             for part in [item] if isinstance(item, Part) else item.parts():
                 if name not in retracted or not _can_be_retracted(part):
@@ -208,6 +212,8 @@ class Fold:
         if in_browser:  # the tool may have added default arguments to those of the model
             found += [one for one in calls if _is_subset(one.value, content)]
         self._ids[signal] = found[0].id if found else self.add(wanted)
+        if not in_browser:
+            self._undecided.add(self._ids[signal])
         self._change(
             wanted._replace(id=self._ids[signal]),
             approval=f"{self.task_id}:{request}:{name}",
@@ -223,6 +229,7 @@ class Fold:
     def _decide(self, signal: str, approved: bool, reason: str) -> None:
         if (part := self._part(signal)) is None:
             return
+        self._undecided.discard(part.id)
         if part.kind == "data":
             self._change(
                 part, value={**part.value, "state": "approved" if approved else "rejected"}

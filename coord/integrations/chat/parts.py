@@ -11,8 +11,8 @@ from typing import Any, Final, Literal, NamedTuple
 Status = Literal["running", "completed", "stopped", "failed"]
 
 TASK_ID: Final = re.compile(r"t\d+")
-_NOT_RUN: Final = "The turn ended before this call had a result."
-NO_RESULT: Final = f"{_NOT_RUN} It may have taken effect."
+UNDECIDED: Final = "The turn ended before this call had a result."
+NO_RESULT: Final = f"{UNDECIDED} It may have taken effect."
 WITHHELD: Final = "withheld"  # the data that says that the user's message was not accepted
 
 
@@ -73,8 +73,7 @@ class Part(NamedTuple):
             return self
         if self.kind in ("text", "reasoning"):
             return self._replace(state="done")
-        why = _NOT_RUN if self.state == "asking" and not self.in_browser else NO_RESULT
-        return self._replace(state="failed", output=why, approval="")
+        return self._replace(state="failed", output=NO_RESULT, approval="")
 
     def record(self) -> dict[str, Any]:
         """Return the JSON data that is stored. Release 0.4.0 takes an unknown kind for a tool call,
