@@ -19,7 +19,7 @@ from bench.harness.runner import Runner
 from bench.harness.workspace import Place
 from bench.report.report import Report, read
 from bench.report.results import Results
-from bench.scenarios import QUICK, SCENARIOS
+from bench.scenarios import LONG, QUICK, SCENARIOS
 from bench.systems import PEERS
 from bench.systems.base import System
 from bench.systems.checkout import CheckoutSystem
@@ -53,6 +53,8 @@ QUICK_TIMING = Timing(
     fleet_run_s=3.0,
     active_agents=(10,),
     model_call_s=0.1,
+    retention_s=10.0,
+    steady_workers=2,
     blob_bytes=32 << 20,
     task_rate=300.0,
 )
@@ -77,6 +79,8 @@ EARLIER = "measure nothing; report on these results of --json, put together"
 EPILOG = (
     "scenarios: "
     + ", ".join(SCENARIOS)
+    + "; long: "
+    + ", ".join(LONG)
     + "; quick: "
     + ", ".join(QUICK)
     + ". Exit code 0: everything was measured (peers that are not installed are reported as not "
@@ -103,12 +107,18 @@ class Options:
 def parse(arguments: Sequence[str]) -> Options:
     parser = argparse.ArgumentParser(prog="scripts/bench", description=__doc__, epilog=EPILOG)
     add = parser.add_argument
-    add("--scenario", type=_names(SCENARIOS), metavar="A,B", help="only these (default all)")
+    add(
+        "--scenario",
+        type=_names(SCENARIOS),
+        metavar="A,B",
+        help="only these (default: all but the long)",
+    )
     add("--peers", type=_names(PEERS), default=(), metavar="A,B", help=f"all, or {_list(PEERS)}")
     add("--checkout", type=_paths, default=(), metavar="DIR,DIR", help="other versions of coord")
     add("--waiting", type=at_least_one, metavar="N", help="waiting runs (default 2,000)")
     add("--record-inputs", action="store_true", help="also measure agents that record inputs")
     add("--active", type=_counts, metavar="200,1000", help="active agents (default: find the most)")
+    add("--retention", type=duration_s, metavar="S", help="of runs in steady (default 600)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
     add("--rounds", type=at_least_one, help="default 3; quick 1")
     add("--duration", type=duration_s, metavar="S", help="of one point (default 5; quick 1)")
@@ -127,8 +137,9 @@ def parse(arguments: Sequence[str]) -> Options:
         parser.error("--plot writes SVG: name the file *.svg")
     if found.earlier and (found.scenario or found.peers or found.quick or found.full):
         parser.error("--from measures nothing: it goes with --json, --markdown and --plot")
+    usual = tuple(name for name in SCENARIOS if name not in LONG)
     return Options(
-        scenarios=found.scenario or (QUICK if found.quick else tuple(SCENARIOS)),
+        scenarios=found.scenario or (QUICK if found.quick else usual),
         nodes=found.nodes,
         peers=found.peers,
         record_inputs=found.record_inputs,
@@ -147,6 +158,7 @@ def _timing(found: argparse.Namespace) -> Timing:
         base,
         waiting_runs=found.waiting or base.waiting_runs,
         active_agents=found.active or base.active_agents,
+        retention_s=found.retention or base.retention_s,
         warmup_s=base.warmup_s if found.warmup is None else found.warmup,
         duration_s=base.duration_s if found.duration is None else found.duration,
     )

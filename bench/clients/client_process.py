@@ -16,6 +16,7 @@ import uvloop
 from bench.drivers import make_driver
 from bench.harness.job import Job, Outcome
 from bench.harness.load import Operation, closed_loop, counted, open_loop
+from bench.harness.windows import windowed_loop
 
 
 def say(**message: object) -> None:
@@ -40,8 +41,11 @@ async def perform(job: Job) -> None:
     driver = make_driver(job.driver)
     try:
         await driver.open(job)
-        outcome = await _load(driver.operation(job), job)
-        say(outcome=outcome.to_dict())
+        operation = driver.operation(job)
+        if job.window_s:
+            await windowed_loop(operation, job, _begun, lambda figures: say(window=figures))
+        else:
+            say(outcome=(await _load(operation, job)).to_dict())
         await asyncio.to_thread(sys.stdin.read)
     finally:
         await driver.close()

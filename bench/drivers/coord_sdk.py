@@ -10,10 +10,11 @@ from bench.apps.coord_agent import agent, agent_run, listen
 from bench.drivers.agent_runs import checked_runs
 from bench.drivers.base import Driver
 from bench.harness.job import Job
-from bench.harness.load import Operation
+from bench.harness.load import Operation, now
 from coord.client import Client, TaskState
 
 SUSPENDED_WITHIN_S = 60.0
+SHORTEST_RETENTION_MS = 5_000  # long enough to fetch the result
 
 
 class _Reports(asyncio.DatagramProtocol):
@@ -59,6 +60,20 @@ class CoordSdkDriver(Driver):
 
         async def run(name: str, size: int) -> str:
             handle = await task.submit(name, size, call_s=job.model_call_s)
+            return await handle.result()
+
+        return checked_runs(job, run)
+
+    def op_expiring_run(self, job: Job) -> Operation:
+        """Perform one of `count` runs. After the last one, they expire at `rate` a second."""
+        began, numbers = now(), itertools.count(1)
+
+        async def run(name: str, size: int) -> str:
+            number = next(numbers)
+            seconds_each = (now() - began) / number
+            retention_s = (job.count - number + 1) * (seconds_each + 1 / job.rate)
+            retention_ms = max(round(retention_s * 1000), SHORTEST_RETENTION_MS)
+            handle = await agent_run.options(retention_ms=retention_ms).submit(name, size)
             return await handle.result()
 
         return checked_runs(job, run)

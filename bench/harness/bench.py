@@ -19,7 +19,7 @@ from typing import Any
 from bench.errors import BenchError
 from bench.harness.job import Job, Outcome
 from bench.harness.workspace import ROOT, cpu_seconds
-from bench.systems.base import System
+from bench.systems.base import DEFAULT_RETENTION_S, System
 
 Metrics = dict[str, float]
 SETTLE_S = 60.0
@@ -57,6 +57,8 @@ class Timing:
     lost_runs: int = 1_000  # active on a worker that is killed
     active_agents: tuple[int, ...] = ()  # if empty, search for the most
     model_call_s: float = 1.0
+    retention_s: float = DEFAULT_RETENTION_S  # of finished runs in `steady`
+    steady_workers: int = 16  # processes
     fleet: int = 1_000  # workers with one slot; a single worker gets ten times as many slots
     fleet_run_s: float = 20.0  # also the duration of the overload
     blob_bytes: int = 1 << 30
@@ -160,6 +162,9 @@ class ClientProcess:
     @property
     def pid(self) -> int:
         return self._process.pid
+
+    def kill(self) -> None:
+        self._process.kill()
 
     def send(self, line: str) -> None:
         assert self._process.stdin is not None

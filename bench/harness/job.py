@@ -38,6 +38,7 @@ class Job:
     count: int = 0
     seed: int = 1
     model_call_s: float = 0.0  # the duration of each step of an agent run
+    window_s: float = 0.0  # if set, an open loop reports each window instead of one outcome
 
     def to_json(self) -> str:
         return json.dumps(dataclasses.asdict(self))

@@ -208,6 +208,20 @@ def _family(pids: Sequence[int]) -> list[psutil.Process]:
     return found
 
 
+def family_pids(pids: Sequence[int]) -> list[int]:
+    """Return these processes and their descendants."""
+    return [process.pid for process in _family(pids)]
+
+
+def written_bytes(pids: Sequence[int]) -> int:
+    """Return the bytes that these processes and their descendants have sent to disks so far."""
+    total = 0
+    for process in _family(pids):
+        with suppress(psutil.NoSuchProcess):
+            total += process.io_counters().write_bytes
+    return total
+
+
 def cpu_seconds(pids: Sequence[int]) -> float:
     """Return the CPU time that these processes and their descendants have used so far."""
     total = 0.0

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from bench.report.results import REFERENCE, Results, Row
 from bench.scenarios import agent_run, floor, load, workflows
 from bench.scenarios.base import Scenario
-from bench.scenarios.concurrency import active_agents
+from bench.scenarios.concurrency import active_agents, steady
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +26,7 @@ class Headline:
     less: bool = False
 
 
+STEADY = Headline("Most active agents at steady state", steady.NAME, steady.MOST, "agents")
 ACTIVE = Headline("Most active agents", active_agents.NAME, active_agents.MOST, "agents")
 AGENTS_SMALL = Headline("Agent runs, 100 B steps", agent_run.NAME, agent_run.SMALL)
 AGENTS_LARGE = Headline("Agent runs, 32 KB steps", agent_run.NAME, agent_run.LARGE)
@@ -93,6 +94,11 @@ class Figures:
         better if it is smaller."""
         found = {work.key: self.value(floor.NAME, work.label, floor.RATIO) for work in floor.WORKS}
         return {key: ratio for key, ratio in found.items() if ratio is not None}
+
+    def checkout(self, name: str) -> str | None:
+        """Return the label of the measured checkout whose directory's name ends with `name`."""
+        systems = (row.system for rows in self._rows.values() for row in rows)
+        return next((one for one in systems if one.endswith(name)), None)
 
     def peers(self) -> list[str]:
         """Return the other systems, in the order in which they were measured."""

@@ -14,9 +14,10 @@ from bench.report import delay_plot, markdown
 from bench.report.figures import Figures
 from bench.report.plots import latencies_svg, ratios_svg
 from bench.report.results import Results
+from bench.report.steady_plot import over_time_svg
 from bench.report.table import show
 from bench.report.targets import judge, to_dicts
-from bench.scenarios import SCENARIOS
+from bench.scenarios import LONG, SCENARIOS
 from bench.scenarios.concurrency import active_agents
 
 ALL = tuple(SCENARIOS.values())
@@ -65,6 +66,10 @@ class Report:
             plots.insert(
                 0, (delay_plot.TITLE, self.plot.with_stem(f"{self.plot.stem}-agents"), svg)
             )
+        for scenario in (SCENARIOS[name] for name in reversed(LONG)):
+            if svg := over_time_svg(scenario.title, results.rows(scenario)):
+                path = self.plot.with_stem(f"{self.plot.stem}-{scenario.name}")
+                plots.insert(0, (scenario.title, path, svg))
         return plots
 
 

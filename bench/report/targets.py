@@ -26,6 +26,7 @@ from bench.report.figures import (
     GET_UNARY,
     LOCK,
     LOCK_SERIAL,
+    STEADY,
     Figures,
     Headline,
 )
@@ -48,13 +49,15 @@ from bench.scenarios import (
     tuning,
     workflows,
 )
-from bench.scenarios.concurrency import deploy_check
+from bench.scenarios.concurrency import deploy_check, steady, waiting_runs
+from bench.scenarios.fleet import spread
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
+RELEASE = "0.4.0"  # compared if the name of a --checkout ends with it
 DEEP = "1,000,000 pending"
 DEFAULT_LOAD = "default settings, 200 s"
 STEADY_LOAD = "retention of 60 s, 600 s"
@@ -97,6 +100,13 @@ MESSAGES_OF_TASKS = (topics.MESSAGES, topics.SEPARATE, "of_plain")
 WAKE = (topics.WAKE, topics.TO_AGENT, "times_slower")
 IDLE_MAILBOXES = (topics.IDLE, topics.idle_row(100_000))
 LEASES = Headline("Lease grant + revoke, 32 callers", "leases", watches.GRANTS)
+WRITTEN = (steady.NAME, steady.MOST, "written_per_byte")
+MEMORY_SPREAD = (steady.NAME, steady.MOST, "memory_spread_percent")
+STEP_CPU = Headline("CPU per step at saturation", spread.NAME, spread.ONE, "total_us", less=True)
+LEADER_CPU = Headline(
+    "Leader's CPU per step, 64 workers", spread.NAME, spread.MANY, "leader_us", less=True
+)
+RESTART = Headline("Restart with waiting runs", waiting_runs.NAME, figure="restart_s", less=True)
 
 Measured = Callable[[Figures], float | None]
 
@@ -167,6 +177,19 @@ def _value(
         return figures.value(*place)
 
     return Claim(target, text, bound, unit, measured, at_most)
+
+
+def _of_release(headline: Headline, bound: float) -> Claim:
+    """Return a claim about a figure as a multiple of the release's. Without a label, the headline
+    means the scenario's only row."""
+
+    def measured(figures: Figures) -> float | None:
+        release = figures.checkout(RELEASE)
+        ours, theirs = figures.of(headline), release and figures.of(headline, release)
+        return ours / theirs if ours is not None and theirs else None
+
+    text = f"{headline.title}: times {RELEASE}'s"
+    return Claim(0, text, bound, "x", measured, at_most=headline.less, peer=RELEASE)
 
 
 def _of_floor(work: floor.Work, bound: float, *, at_most: bool = False) -> Claim:
@@ -255,6 +278,16 @@ FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True),
 }
 CLAIMS: tuple[Claim, ...] = (
+    _of_release(STEADY, 2),
+    _ratio(0, STEADY, "restate", 3),
+    _value(0, "Steady state: bytes written per byte of outcome", WRITTEN, 4, ""),
+    _value(0, "Steady state: change of memory in the last five minutes", MEMORY_SPREAD, 10, "%"),
+    _of_release(STEP_CPU, 0.65),
+    _of_release(LEADER_CPU, 0.5),
+    _of_release(RESTART, 0.5),
+    _of_release(AGENTS_SMALL, 0.95),
+    _of_release(AGENTS_LARGE, 0.95),
+    _of_release(AGENT_ALONE, 1.05),
     _ratio(0, ACTIVE, "restate", 5),
     *[
         _value(0, f"1,000 workers, leader killed: {what}", (*FLEET, figure), bound, unit)

@@ -33,8 +33,8 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
-from bench.scenarios.concurrency import active_agents, deploy_check, waiting_runs
-from bench.scenarios.fleet import workers
+from bench.scenarios.concurrency import active_agents, deploy_check, steady, waiting_runs
+from bench.scenarios.fleet import spread, workers
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
@@ -44,7 +44,10 @@ from bench.scenarios.web import dashboard
 SCENARIOS: dict[str, Scenario] = {
     scenario.name: scenario
     for scenario in (
+        steady.SCENARIO,
+        steady.SHORT_SCENARIO,
         active_agents.SCENARIO,
+        spread.SCENARIO,
         waiting_runs.SCENARIO,
         agent_run.SCENARIO,
         *agent_storage.SCENARIOS,
@@ -84,5 +87,7 @@ SCENARIOS: dict[str, Scenario] = {
         *workflows.SCENARIOS,
     )
 }
+# Scenarios that run only if they are named, because they take many minutes or hours.
+LONG = (steady.NAME, steady.SHORT)
 # Short scenarios that a change is most likely to break.
 QUICK = ("floor", "cycle", "batch", "commit", "unary", "lock")

@@ -13,6 +13,8 @@ from typing import ClassVar
 from bench.apps.agent_work import RUNS_IN_FLIGHT
 from bench.errors import NotAvailableError
 
+DEFAULT_RETENTION_S = 600.0  # of coord's completed tasks
+
 
 class System(ABC):
     """Servers on this machine.
@@ -26,6 +28,7 @@ class System(ABC):
     operations: ClassVar[frozenset[str]]
     # Whether a majority of several replicas syncs a write before it is acknowledged.
     replicated: ClassVar[bool] = True
+    retention_s: float | None = None  # of finished runs; None is the system's default
 
     @property
     def label(self) -> str:
@@ -39,6 +42,10 @@ class System(ABC):
     def another(self) -> System:
         """Return a system with the same configuration that has not been started."""
         return type(self)()
+
+    def retain(self, seconds: float) -> None:
+        """Keep finished agent runs for this long. Call it before `start`."""
+        self.retention_s = seconds
 
     @abstractmethod
     def check(self) -> None:
@@ -87,6 +94,9 @@ class System(ABC):
         """Run workers with `slots` slots each for the operation `agent_run`, if the system needs
         any. Yields their process IDs."""
         yield []
+
+    def wait_for_workers(self, count: int) -> None:  # noqa: B027
+        """Return when this many workers are connected, if `agent_worker` does not wait itself."""
 
     def agent_worker_counts(self, slots: int, cores: int) -> range:
         """Return the numbers of worker processes that are worth trying for `slots` in total."""

@@ -13,12 +13,14 @@ from typing import Any
 from bench.apps.agent_work import RUNS_IN_FLIGHT
 from bench.errors import BenchError
 from bench.harness.workspace import ROOT, Child
-from bench.state.probes import BEGIN, END, ask_probe, probed_command
-from bench.systems.base import System
+from bench.state.probes import BEGIN, END, ask_probe, probed_command, wait_for
+from bench.systems.base import DEFAULT_RETENTION_S, System
+from coord.client.sync import Client
 from coord.core.base.build import COMPILED
 from coord.localcluster import LocalCluster, LocalClusterError, free_base_port
 
 WORKER_PROCESSES = 2
+WORKERS_START_S = 180.0
 
 
 class CoordSystem(System):
@@ -72,6 +74,9 @@ class CoordSystem(System):
 
     def another(self) -> CoordSystem:
         return CoordSystem(self.nodes, self.settings, secure=self._secure, metrics=self._metrics)
+
+    def retain(self, seconds: float) -> None:
+        self.retention_s = None if seconds == DEFAULT_RETENTION_S else seconds
 
     def check(self) -> None:
         """Do nothing, because this store is always available."""
@@ -193,6 +198,17 @@ class CoordSystem(System):
                 stack.callback(worker.stop)
                 pids.append(worker.pid)
             yield pids
+
+    def wait_for_workers(self, count: int) -> None:
+        with Client(self.cluster.endpoints) as client:
+
+            def connected() -> bool | None:
+                return len(list(client.workers.list())) >= count or None
+
+            try:
+                wait_for(f"{count} workers to connect", connected, WORKERS_START_S)
+            except TimeoutError as error:
+                raise BenchError(str(error)) from error
 
     def agent_worker_counts(self, slots: int, cores: int) -> range:
         fewest = -(-slots // self.max_worker_slots)

@@ -34,7 +34,7 @@ log-filter = "warn"
 listen-mode = "tcp"
 bind-address = "127.0.0.1:{port}"
 advertised-address = "http://127.0.0.1:{port}"
-
+{retention}
 [metadata-client]
 addresses = {everyone}
 
@@ -46,6 +46,12 @@ disable-web-ui = true
 [ingress]
 bind-address = "127.0.0.1:{ingress}"
 advertised-address = "http://127.0.0.1:{ingress}"
+"""
+# By default, Restate keeps journals for a day and looks for expired ones once an hour.
+_RETENTION = """default-journal-retention = "{retention_ms}ms"
+
+[worker]
+cleanup-interval = "{cleanup_ms}ms"
 """
 
 
@@ -82,6 +88,7 @@ class RestateSystem(System):
                 directory=directory,
                 first=json.dumps(i == 0),
                 partitions=NODES,
+                retention=self._retention_settings(),
                 port=peers[i],
                 admin=admins[i],
                 ingress=self._ingress[i],
@@ -93,6 +100,12 @@ class RestateSystem(System):
         for node, port in zip(self._nodes, self._ingress, strict=True):
             url = f"http://127.0.0.1:{port}/restate/health"
             node.wait_until(partial(_succeeds, url), "waiting for Restate", STARTS_S)
+
+    def _retention_settings(self) -> str:
+        if self.retention_s is None:
+            return ""
+        retention_ms = round(self.retention_s * 1000)
+        return _RETENTION.format(retention_ms=retention_ms, cleanup_ms=retention_ms // 10)
 
     def stop(self) -> None:
         while self._nodes:

@@ -240,3 +240,15 @@ def test_counts_repeat_and_show_one_entry_for_each_write(tmp_path: Path) -> None
 def test_one_file_counts_the_script_and_its_node(tmp_path: Path) -> None:
     found = medians(tmp_path, "--scenario", "one-file")["one-file"]
     assert [row["processes"] for row in found] == [2, 2]
+
+
+@pytest.mark.long
+def test_the_steady_state_and_many_workers_are_measured(tmp_path: Path) -> None:
+    found = medians(tmp_path, "--scenario", "steady,steady-short,many-workers")
+    _, trial, *windows = found["steady"]
+    assert len(windows) == 20
+    for one in (trial, found["steady-short"][0]):
+        assert one["unfinished"] == 0
+        assert one["total_us"] > one["leader_us"] > 0
+        assert one["memory_mb"] > 0
+    assert [one["operations"] for one in found["many-workers"]] == [128, 128]

@@ -23,7 +23,7 @@ LIMIT_MS = 1_000.0
 FIRST_AGENTS = 200
 _MAX_AGENTS = 12_800
 _BISECTIONS = 3
-_OUTCOME_BYTES = 2_000
+OUTCOME_BYTES = 2_000
 _SLOTS_PER_AGENT = 1.25  # leaves capacity for bursts and for the added delay
 
 Trial = Callable[[int], Metrics]
@@ -99,7 +99,7 @@ def _lag(found: Metrics) -> tuple[float, float]:
     return found["unfinished"], found["added_p99_ms"]
 
 
-def _slots(agents: int) -> int:
+def slots_for(agents: int) -> int:
     return round(agents * _SLOTS_PER_AGENT) + 50
 
 
@@ -108,7 +108,7 @@ def _trial(bench: Bench, system: System, agents: int, workers: int) -> Metrics:
     need_memory(1e9 + agents * 400_000)
     need_disk(bench.directory, 1e9 + agents * 400_000)
     run_s = STEPS * bench.timing.model_call_s
-    slots = -(-_slots(agents) // workers)
+    slots = -(-slots_for(agents) // workers)
     with (
         bench.fresh(system.another()) as own,
         own.agent_worker(bench.new_directory("worker"), slots, workers) as worker_pids,
@@ -125,7 +125,7 @@ def _trial(bench: Bench, system: System, agents: int, workers: int) -> Metrics:
             agent_job(
                 bench,
                 own,
-                payload_bytes=_OUTCOME_BYTES,
+                payload_bytes=OUTCOME_BYTES,
                 model_call_s=bench.timing.model_call_s,
                 rate=agents / run_s / callers,
                 warmup_s=0.0,
@@ -154,7 +154,7 @@ def _trial(bench: Bench, system: System, agents: int, workers: int) -> Metrics:
 
 def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
     def trial(agents: int) -> Metrics:
-        counts = system.agent_worker_counts(_slots(agents), usable_cpus())
+        counts = system.agent_worker_counts(slots_for(agents), usable_cpus())
         return with_best_workers(lambda count: _trial(bench, system, agents, count), counts)
 
     if bench.timing.active_agents:

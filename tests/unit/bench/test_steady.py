@@ -1,0 +1,97 @@
+"""The windows of a long load, their summary, plot and targets."""
+
+import asyncio
+from xml.etree import ElementTree
+
+import pytest
+
+from bench.cli import parse
+from bench.errors import BenchError
+from bench.harness.job import Job
+from bench.harness.windows import window_latencies, windowed_loop
+from bench.report.figures import Figures
+from bench.report.report import ALL
+from bench.report.results import Results, Sample
+from bench.report.steady_plot import PANELS, over_time_svg
+from bench.report.targets import judge
+from bench.scenarios.concurrency import steady
+from bench.scenarios.concurrency.active_agents import keeps_up
+from bench.scenarios.fleet import spread
+
+
+def window(minute, **figures):
+    usual = {"added_p50_ms": 100, "added_p99_ms": 200, "per_second": 50, "failed": 0}
+    costs = {"total_us": 900, "written_per_byte": 3, "memory_mb": 200, "disk_mb": 1}
+    return {"agents": 500, "minute": minute, "over_budget": 0, **usual, **costs, **figures}
+
+
+def reported(operation):
+    job = Job("", "", "", rate=1_000, warmup_s=0, duration_s=0.06, window_s=0.02)
+    windows = []
+    asyncio.run(windowed_loop(operation, job, lambda: None, windows.append))
+    return windows
+
+
+def test_a_run_that_never_finishes_counts_with_its_age():
+    assert window_latencies([10.0] * 50, [2.0, 30.0])["p99_ms"] == 30_000
+    assert window_latencies([10.0] * 50, [2.0] * 500)["p50_ms"] == 10_000
+
+
+def test_failed_runs_are_counted_and_a_wrong_result_ends_the_load():
+    async def refused(_):
+        raise ConnectionError
+
+    async def wrong(_):
+        raise BenchError("wrong text")
+
+    windows = reported(refused)
+    assert [one["operations"] for one in windows] == [0, 0, 0]
+    assert sum(one["failed"] for one in windows) > 0
+    with pytest.raises(BenchError, match="wrong text"):
+        reported(wrong)
+
+
+@pytest.mark.parametrize("bad", [{"added_p99_ms": 1_000}, {"failed": 1}, {"over_budget": 1}])
+@pytest.mark.parametrize("minute", [3, 20])
+def test_one_bad_minute_fails_a_trial(bad, minute):
+    windows = [window(number) for number in range(1, 21)]
+    assert keeps_up(steady.summary(windows, 20))
+    windows[minute - 1] |= bad
+    assert not keeps_up(steady.summary(steady.until_behind(windows, 1_000), 20))
+
+
+def test_costs_are_those_of_the_second_half():
+    windows = [
+        window(number, written_per_byte=9 if number > 10 else 2, memory_mb=10 * number)
+        for number in range(1, 21)
+    ]
+    found = steady.summary(windows, 20)
+    assert (found["written_per_byte"], found["memory_spread_percent"]) == (9, 25)
+
+
+def test_the_plot_has_a_curve_for_each_system_in_each_panel():
+    samples = [
+        Sample(steady.NAME, label, system, 1, figures)
+        for system in ("coord", "<other>")
+        for label, figures in steady.window_rows([window(1), window(2)]).items()
+    ]
+    svg = over_time_svg("title", Results([], {}, samples=samples).rows(steady.SCENARIO))
+    assert len(ElementTree.fromstring(svg).findall("{*}polyline")) == 2 * len(PANELS)
+    assert over_time_svg("title", []) is None
+
+
+def test_targets_compare_with_the_release():
+    samples = [
+        Sample(steady.NAME, steady.MOST, "coord", 1, {"agents": 900}),
+        Sample(steady.NAME, steady.MOST, "coord in coord-0.4.0", 1, {"agents": 400}),
+        Sample(spread.NAME, spread.MANY, "coord", 1, {"leader_us": 600}),
+        Sample(spread.NAME, spread.MANY, "coord in coord-0.4.0", 1, {"leader_us": 1_000}),
+    ]
+    findings = judge(Figures(Results([], {}, samples=samples), ALL))
+    judged = [(one.measured, one.met) for one in findings if one.met is not None]
+    assert judged == [(2.25, True), (0.6, False)]
+
+
+def test_long_scenarios_run_only_if_named():
+    assert steady.NAME not in parse([]).scenarios
+    assert parse(["--scenario", "steady"]).scenarios == (steady.NAME,)
