@@ -8,7 +8,6 @@ state. Faults never destroy the last copy of a value.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import closing
 from functools import partial
 from random import Random
 from typing import Any
@@ -17,7 +16,8 @@ from chaos.sim.invariants import Invariants, Violation
 from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import Fault
-from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
+from coord.core.invariants import references_in
+from coord.node.codec.snapshot import decode_snapshot
 from coord.storage.values.errors import ValueUnavailableError
 from coord.storage.values.front import Values
 
@@ -137,9 +137,4 @@ class ValueChecks:
         values.request(keys, lambda outcome: self._guard(check, outcome))
 
     def _live_keys(self) -> set[bytes]:
-        keys: set[bytes] = set()
-        view = self._invariants.machine.freeze()
-        with closing(SnapshotEncoder(view, lambda ref: keys.add(ref.key))) as encoder:
-            while encoder.next_chunk() is not None:
-                pass
-        return keys
+        return {ref.key for ref in references_in(self._invariants.machine.state)}

@@ -11,7 +11,7 @@ from typing import Any
 
 from coord.common.records import NamedTuple
 from coord.core.base.invariants import invariant
-from coord.core.base.values import Ref
+from coord.core.base.values import Ref, Refs
 from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
 from coord.core.state import State
@@ -27,22 +27,30 @@ def check_state(state: State, domains: Iterable[Domain] = DOMAINS) -> None:
 
 def _check_references(state: State) -> None:
     """The totals of references are what a recount of all rows gives."""
-    sizes: list[int] = []
-    for table in state.tables():
-        for key in table:
-            _add_sizes(table.row(key), sizes)
+    sizes = [ref.size for ref in references_in(state)]
     refs = state.ctx.refs
     totals, found = (refs.count, refs.size), (len(sizes), sum(sizes))
     invariant(totals == found, "number and bytes of references", (totals, found))
 
 
-def _add_sizes(row: Any, sizes: list[int]) -> None:
+def references_in(state: State) -> list[Ref]:
+    """Return the references in all rows, each as often as it occurs."""
+    found: list[Ref] = []
+    for table in state.tables():
+        for key in table:
+            _add_references(table.row(key), found)
+    return found
+
+
+def _add_references(row: Any, found: list[Ref]) -> None:
     for item in row:
         kind = type(item)
         if kind is Ref:
-            sizes.append(item.size)
+            found.append(item)
+        elif kind is Refs:
+            found += item.unpack()
         elif isinstance(item, tuple | list):
-            _add_sizes(item, sizes)
+            _add_references(item, found)
 
 
 class Marks(NamedTuple):

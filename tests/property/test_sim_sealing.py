@@ -19,9 +19,9 @@ def not_stored(original, refs, namespace, plain):
     return ref
 
 
-def other_outcomes(original, entries, size):
+def other_outcomes(original, entries, *rest):
     outcomes = [entry[2] for entry in entries]
-    return original([(*entry[:2], outcomes.pop(), *entry[3:]) for entry in entries], size)
+    return original([(*entry[:2], outcomes.pop(), *entry[3:]) for entry in entries], *rest)
 
 
 BUGS = {
@@ -32,10 +32,17 @@ BUGS = {
     "a write starts a new journal": (f"{STATE}.Storage.unseal", lambda *_: None),
     "outcomes change places": (f"{STATE}.pack", other_outcomes),
     "a snapshot omits the references": (
-        f"{STATE}.encode_packed",
-        lambda original, *args: original(*args)[:6],
+        "coord.node.codec.values._report",
+        lambda original, refs, on_ref: refs,
     ),
-    "a restart does not count sealed journals": (f"{STATE}._rebuild_sealed", lambda *_: 0),
+    "sealing leaves the keys of the rows": (
+        "coord.core.base.sorted_keys.SortedKeys.remove_adjacent",
+        lambda original, self, keys: self.remove(keys[0]),
+    ),
+    "a restart does not count sealed journals": (
+        "coord.core.journal.rebuilding._rebuild_sealed",
+        lambda *_: 0,
+    ),
     "an outcome is not stored": ("coord.core.base.values.References.move_to_disk", not_stored),
 }
 

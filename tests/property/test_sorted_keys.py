@@ -12,7 +12,8 @@ from coord.core.base import sorted_keys
 from coord.core.base.sorted_keys import SortedKeys
 
 KEYS = st.integers(0, 60)
-STEPS = st.lists(st.tuples(st.sampled_from(["next", "add", "remove", "pop"]), KEYS), max_size=150)
+ACTIONS = ["next", "add", "remove", "pop", "adjacent", "apart"]
+STEPS = st.lists(st.tuples(st.sampled_from(ACTIONS), KEYS), max_size=150)
 BOUND = st.none() | st.integers(-1, 61)
 
 
@@ -33,6 +34,10 @@ def built(
         elif what == "remove" and key in model:
             keys.remove(key)
             model.remove(key)
+        elif what in ("adjacent", "apart") and key in model:
+            gone = model[model.index(key) :: 1 if what == "adjacent" else 2][:2]
+            keys.remove_adjacent(gone)
+            model = [one for one in model if one not in gone]
         elif what == "add" and key not in model:
             keys.add(key)
             model = sorted([*model, key])

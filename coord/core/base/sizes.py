@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from coord.core.base.request import Labels
-from coord.core.base.values import REF_BYTES, Ref
+from coord.core.base.values import REF_BYTES, Ref, Refs
 
 ITEM_BYTES: Final = 120  # refused items take up to one or two hundred more
 _LABEL_BYTES: Final = 160
@@ -42,4 +42,6 @@ def weight_of(row: Any) -> int:
             weight += weight_of(value)
         elif kind is Ref:
             weight += REF_BYTES
+        elif kind is Refs:
+            weight += len(value.data)
     return weight

@@ -107,6 +107,19 @@ class SortedKeys(Generic[K]):
         if not chunk:
             self._drop(number)
 
+    def remove_adjacent(self, keys: list[K]) -> None:
+        """Remove keys in ascending order. This is quick if no other key is between them."""
+        number = bisect_left(self._ends, keys[0])
+        chunk = self._chunks[number]
+        place = bisect_left(chunk, keys[0])
+        if len(keys) == len(chunk) or chunk[place : place + len(keys)] != keys:
+            for key in keys:
+                self.remove(key)
+            return
+        del chunk[place : place + len(keys)]
+        self._size -= len(keys)
+        del self._before[number + 1 :]
+
     def update(self, keys: Iterable[K]) -> None:
         """Add many keys at once, in any order. None of them may be in the set yet."""
         ordered = sorted(chain(self, keys))  # type: ignore[type-var]

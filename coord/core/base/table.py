@@ -210,6 +210,15 @@ class Table(Generic[K, V]):
                 observer.removed(key)
         return record
 
+    def remove_adjacent(self, keys: list[K]) -> list[V]:
+        """Do the same as `remove` for one or more keys in ascending order. This is quicker if no
+        other key is between them."""
+        if self._views or self.observers:
+            return [self.remove(key) for key in keys]
+        self._keys.remove_adjacent(keys)
+        self.size -= len(keys)
+        return [self._rows.pop(key) for key in keys]
+
     def pop_first(self) -> tuple[K, V]:
         """Remove and return the record with the smallest key. Raises IndexError if there is
         none."""

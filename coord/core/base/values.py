@@ -10,8 +10,10 @@ them through a `Read`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import struct
+from collections.abc import Callable, Iterator
 from hashlib import blake2b
+from itertools import starmap
 from typing import Final, TypeAlias
 
 from coord.common.checksum import crc32
@@ -24,6 +26,9 @@ VALUES_LEVEL: Final = 8
 KEY_BYTES: Final = 32
 REF_BYTES: Final = 200
 """The memory that a `Ref` takes."""
+
+PACKED_REF: Final = struct.Struct(f">{KEY_BYTES}sII")
+"""The key, the size and the CRC of a `Ref` as bytes. Snapshots store this form."""
 
 OWNERLESS: Final = "\0"
 """In place of a namespace, for records whose owner was purged and that await their removal."""
@@ -65,6 +70,29 @@ class Compressed(Ref):
     def __init__(self, key: bytes, size: int, crc: int, stored: bytes) -> None:
         super().__init__(key, size, crc)
         self.stored: Final = stored
+
+
+class Refs:
+    """Immutable references that a row lists as one item, joined in their `PACKED_REF` form. They
+    keep their values alive as single ones do, but take no work each when the row is made."""
+
+    __slots__ = ("data",)
+
+    def __init__(self, data: bytes) -> None:
+        self.data: Final = data
+
+    def unpack(self) -> Iterator[Ref]:
+        return starmap(Ref, PACKED_REF.iter_unpack(self.data))
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Refs) and self.data == other.data
+
+    def __hash__(self) -> int:
+        return hash(self.data)
+
+    def __repr__(self) -> str:
+        # State digests cover this text, so it must never change.
+        return f"Refs({self.data.hex()})"
 
 
 Value: TypeAlias = bytes | Ref
@@ -211,11 +239,11 @@ class References:
         """Count references whose sizes add up to `size`. Negative numbers drop them."""
         self.count += count
         self.size += size
-        had_count, had_size = self.of_namespace(namespace)
-        invariant(had_count + count >= 0, "a dropped reference was held", namespace)
-        if had_count + count:
+        had_count, had_size = self._by_namespace.get(namespace, (0, 0))
+        if had_count + count > 0:
             self._by_namespace[namespace] = (had_count + count, had_size + size)
         else:
+            invariant(had_count + count == 0, "a dropped reference was held", namespace)
             self._by_namespace.pop(namespace, None)
 
 

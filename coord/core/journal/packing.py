@@ -15,7 +15,10 @@ The pattern of an entry with marks has them as a fourth element.
 If any entry has an input, the body continues with each entry's duration, the length of its input
 plus one (0: the next reference), and the input's bytes.
 
-Snapshots and state digests cover the patterns and the body, so their encoding must never change."""
+The row of an `Opaque` journal has the header and the references as they are in memory. Older rows
+list the header's fields and each reference, so a snapshot has to decode and encode them.
+
+Snapshots and state digests cover all these parts, so their encoding must never change."""
 
 from __future__ import annotations
 
@@ -27,12 +30,12 @@ from typing import Any, Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError
-from coord.core.base.values import Ref, Value, size_of
+from coord.core.base.values import PACKED_REF, Ref, Refs, Value, size_of
 
 _FORMAT: Final = 2
 _WITH_INPUTS: Final = 3
+_OPAQUE: Final = 4
 _HEADER: Final = struct.Struct(">HIHQIH")
-_REF: Final = struct.Struct(">32sII")
 _HINT: Final = "\x1f"
 _DIGEST_DIGITS: Final = 16
 _MAX_SHARED_BYTES: Final = 4_096
@@ -60,6 +63,12 @@ class Packed:
         self.data = data
 
 
+class Opaque(Packed):
+    """A journal that was sealed at feature level 10 or above. Only its row is different."""
+
+    __slots__ = ()
+
+
 class Header(NamedTuple):
     """The totals of a packed journal. `size` is the sum of its entries' sizes."""
 
@@ -83,8 +92,9 @@ def header_of(packed: Packed) -> Header:
 
 def input_refs_of(packed: Packed) -> list[Ref]:
     """Return the inputs that are on disk, without decoding the entries."""
-    header, refs, _ = _split(packed)
-    return refs[header.refs - header.input_refs :]
+    header = header_of(packed)
+    end = _HEADER.size + header.refs * PACKED_REF.size
+    return list(Refs(packed.data[end - header.input_refs * PACKED_REF.size : end]).unpack())
 
 
 def pack(
@@ -114,10 +124,11 @@ def pack(
         else:
             inline, length = outcome, len(outcome) + 1
         doubled = 2 * (wall_ms - previous_ms)
-        _write_varints(body, [pattern, max(doubled, ~doubled), len(name), len(extras), length])
+        zigzag = ~doubled if doubled < 0 else doubled
+        _write_varints(body, [pattern, zigzag, len(name), len(extras), length])
         body += name + extras + inline
         previous, previous_ms = rest, wall_ms
-    input_bytes = sum([size_of(given) for given, _ in inputs])
+    input_bytes = sum([size_of(given) for given, _ in inputs if given])
     outcome_refs = len(refs)
     if input_bytes:
         for given, duration_ms in inputs:
@@ -173,6 +184,10 @@ def unpack_all(packed: Packed) -> tuple[list[Fields], list[Input], dict[int, str
 
 def encode_packed(serial: int, packed: Packed) -> Row:
     """Return the row. It lists the references, so that snapshots and backups keep their values."""
+    if isinstance(packed, Opaque):
+        data, start = packed.data, _HEADER.size
+        end = start + _HEADER.unpack_from(data)[2] * PACKED_REF.size
+        return (serial, _OPAQUE, packed.patterns, data[:start], Refs(data[start:end]), data[end:])
     header, refs, body = _split(packed)
     rest = (header.length, header.size, packed.patterns, body, *refs)
     if header.input_bytes:
@@ -182,6 +197,9 @@ def encode_packed(serial: int, packed: Packed) -> Row:
 
 def decode_packed(row: GivenRow) -> tuple[int, Packed]:
     """Return the serial and the packed journal in a row. Raises SnapshotFormatError."""
+    if row[1] == _OPAQUE:
+        serial, _, patterns, header, listed, body = row
+        return serial, Opaque(patterns, header + listed.data + body)
     if row[1] not in (_FORMAT, _WITH_INPUTS):
         raise SnapshotFormatError(f"unsupported format {row[1]!r} of a sealed journal")
     serial, _, length, size, patterns, body, *refs = row
@@ -208,7 +226,7 @@ def _split_key(key: str) -> tuple[str | None, bytes, str]:
 def _write_varints(body: bytearray, numbers: list[int]) -> None:
     for number in numbers:
         rest = number
-        while rest >> 7:
+        while rest > 0x7F:
             body.append(rest & 0x7F | 0x80)
             rest >>= 7
         body.append(rest)
@@ -231,10 +249,10 @@ def _joined(
     length: int, size: int, refs: list[Ref], body: bytes, of_inputs: tuple[int, int]
 ) -> bytes:
     header = _HEADER.pack(length, size, len(refs), sum([ref.size for ref in refs]), *of_inputs)
-    return b"".join([header, *[_REF.pack(ref.key, ref.size, ref.crc) for ref in refs], body])
+    return b"".join([header, *[PACKED_REF.pack(ref.key, ref.size, ref.crc) for ref in refs], body])
 
 
 def _split(packed: Packed) -> tuple[Header, list[Ref], bytes]:
     header, data = header_of(packed), packed.data
-    end = _HEADER.size + header.refs * _REF.size
-    return header, [Ref(*one) for one in _REF.iter_unpack(data[_HEADER.size : end])], data[end:]
+    end = _HEADER.size + header.refs * PACKED_REF.size
+    return header, list(Refs(data[_HEADER.size : end]).unpack()), data[end:]

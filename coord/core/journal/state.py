@@ -20,6 +20,7 @@ from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Valu
 from coord.core.journal.inputs import count_sealed_inputs, drop_input, hold_input
 from coord.core.journal.packing import (
     Header,
+    Opaque,
     Packed,
     decode_packed,
     encode_packed,
@@ -243,14 +244,14 @@ class Storage:
             self._decoded = (serial, journal, entries)
         return self._decoded[1], self._decoded[2]
 
-    def add_sealed(self, serial: int, entries: list[Entry], size: int) -> None:
+    def add_sealed(self, serial: int, entries: list[Entry], size: int, *, opaque: bool) -> None:
         fields = [
             (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal, e.detail)
             for e in entries
         ]
         marks = {at: entry.marks for at, entry in enumerate(entries) if entry.marks}
         packed = pack(fields, size, [(e.input, e.duration_ms) for e in entries], marks)
-        self.sealed.insert(serial, packed)
+        self.sealed.insert(serial, Opaque(packed.patterns, packed.data) if opaque else packed)
         self.saved_bytes += header_of(packed).saved_bytes
 
     def remove_sealed(self, serial: int) -> Header:

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 import msgpack
 import zstandard
 
 from coord.common.checksum import crc32
-from coord.core.base.values import KEY_BYTES, PLAIN, ZSTD, Ref
+from coord.core.base.values import PACKED_REF, PLAIN, ZSTD, Ref, Refs
 from coord.node.codec.errors import ValueDamagedError
 
 _REF_TYPE: Final = 1  # of the msgpack extension
-_REF: Final = struct.Struct(f">{KEY_BYTES}sII")
+_REFS_TYPE: Final = 2
+# The class's own constructor checks its arguments, which takes longer than packing a reference.
+_extension: Final = partial(tuple.__new__, msgpack.ExtType)
 
 OnRef = Callable[[Ref], None]
 """A function that is called for each reference in a snapshot, as often as it occurs."""
@@ -24,27 +26,39 @@ def ref_packer(on_ref: OnRef | None = None) -> Callable[[Any], msgpack.ExtType]:
     """Return the `default` function with which msgpack packs references."""
 
     def pack(value: Any) -> msgpack.ExtType:
-        if type(value) is not Ref:
+        if type(value) is Ref:
+            if on_ref is not None:
+                on_ref(value)
+            return _extension((_REF_TYPE, PACKED_REF.pack(value.key, value.size, value.crc)))
+        if type(value) is not Refs:
             raise TypeError(f"a row cannot contain a {type(value).__name__}")
-        if on_ref is not None:
-            on_ref(value)
-        return msgpack.ExtType(_REF_TYPE, _REF.pack(value.key, value.size, value.crc))
+        _report(value, on_ref)
+        return _extension((_REFS_TYPE, value.data))
 
     return pack
 
 
-def ref_unpacker(on_ref: OnRef | None = None) -> Callable[[int, bytes], Ref]:
+def ref_unpacker(on_ref: OnRef | None = None) -> Callable[[int, bytes], Ref | Refs]:
     """Return the `ext_hook` with which msgpack unpacks references. It raises ValueError."""
 
-    def unpack(code: int, data: bytes) -> Ref:
-        if code != _REF_TYPE or len(data) != _REF.size:
+    def unpack(code: int, data: bytes) -> Ref | Refs:
+        if code == _REFS_TYPE and not len(data) % PACKED_REF.size:
+            return _report(Refs(data), on_ref)
+        if code != _REF_TYPE or len(data) != PACKED_REF.size:
             raise ValueError(f"extension type {code} with {len(data)} bytes is not a reference")
-        ref = Ref(*_REF.unpack(data))
+        ref = Ref(*PACKED_REF.unpack(data))
         if on_ref is not None:
             on_ref(ref)
         return ref
 
     return unpack
+
+
+def _report(refs: Refs, on_ref: OnRef | None) -> Refs:
+    if on_ref is not None:
+        for ref in refs.unpack():
+            on_ref(ref)
+    return refs
 
 
 def plain_of(ref: Ref, stored: bytes) -> bytes:

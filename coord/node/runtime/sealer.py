@@ -1,7 +1,8 @@
 """The leader's search for idle journals, which it seals (`coord.core.journal.sealing`).
 
-A pass walks the unsealed journals in slices, with at most one command in flight. Nothing about it
-is replicated: a new leader starts its own pass. An idle cluster with nothing to seal sets no timer.
+A pass walks the unsealed journals in slices, with a few commands in flight, so that it keeps up
+even while commits are slow. Nothing about it is replicated: a new leader starts its own pass. An
+idle cluster with nothing to seal sets no timer.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from coord.replication.port import ReplicationError
 SEAL_AFTER_MS: Final = 60_000
 _PASSES_PER_DELAY: Final = 4
 _PAUSE_S: Final = 0.01  # between slices
+_MAX_IN_FLIGHT: Final = 8  # commands
 
 
 class Sealer(Part):
@@ -57,6 +59,8 @@ class Sealer(Part):
         self._is_active = False
         self._wants_pass = False
         self._timer: Timer | None = None  # stays set until the end of its pass
+        self._in_flight: list[Outcome[Any]] = []
+        self._paused_after: int | None = None  # where the pass continues once a command has ended
 
     def on_applied(self, events: Iterable[Event]) -> None:
         self._wants_pass = True
@@ -75,6 +79,7 @@ class Sealer(Part):
         if self._timer is not None:
             self._timer.cancel()
         self._is_active, self._timer = False, None
+        self._in_flight, self._paused_after = [], None
 
     def _plan_pass(self) -> None:
         self._timer = None
@@ -90,7 +95,7 @@ class Sealer(Part):
         if not after:
             self._wants_pass = False
         if state.level < SEALING_LEVEL or state.ctx.on_hold:
-            self._plan_pass()
+            self._continue(0)
             return
         serials, after = self._find_idle(state, after)
         if not serials:
@@ -98,14 +103,14 @@ class Sealer(Part):
         elif self._has_space():
             self._propose(SealJournals(tuple(serials)), after)
         else:
-            self._plan_pass()
+            self._continue(0)
 
     def _find_idle(self, state: State, serial: int) -> tuple[list[int], int]:
         """Return the next idle journals, and the last serial examined, which is 0 at the end."""
         tables, idle_since_ms = journal_of(state), self._clock.now_ms() - self._after_ms
         found, left = [], ENTRIES_AT_ONCE
         while left > 0 and (serial := next_unsealed(tables, serial)):
-            length = sealable_entries(tables, serial)
+            length = sealable_entries(tables, serial, state.level)
             left -= 1
             if not length or (task := state.tasks[serial]).lease is not None:
                 continue
@@ -123,17 +128,26 @@ class Sealer(Part):
         try:
             outcome = self._proposer.submit(JournalKind.SEAL_JOURNALS, raw, command, cost_us=cost)
         except (CallError, ReplicationError):
-            self._plan_pass()
+            self._continue(0)
         else:
-            outcome.add_done_callback(partial(self._ended, self._timer, after))
+            self._in_flight.append(outcome)
+            self._continue(after)
+            outcome.add_done_callback(self._ended)
 
-    def _ended(self, timer: Timer | None, after: int, outcome: Outcome[Any]) -> None:
+    def _ended(self, outcome: Outcome[Any]) -> None:
         has_failed = outcome.cancelled() or outcome.exception() is not None
-        if timer is self._timer:  # otherwise the leadership has changed
+        if outcome not in self._in_flight:  # the leadership has changed
+            return
+        self._in_flight.remove(outcome)
+        if (after := self._paused_after) is not None:
+            self._paused_after = None
             self._continue(0 if has_failed else after)
 
     def _continue(self, after: int) -> None:
-        if after:
+        """Schedule the slice after a serial, or end the pass if that is 0."""
+        if len(self._in_flight) >= (_MAX_IN_FLIGHT if after else 1):
+            self._paused_after = after
+        elif after:
             self._schedule(_PAUSE_S, after)
         else:
             self._plan_pass()

@@ -5,7 +5,9 @@ from __future__ import annotations
 from itertools import product
 from types import SimpleNamespace
 
-from coord.core.base.values import ref_of
+import pytest
+
+from coord.core.base.values import Refs, ref_of
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import state_size
 from coord.core.growth import Growth
@@ -13,10 +15,17 @@ from coord.core.invariants import check_state
 from coord.core.journal import packing
 from coord.core.journal.commands import JournalItem, WriteJournal, Written
 from coord.core.journal.queries import journal_of
-from coord.core.journal.sealing import ENTRIES_AT_ONCE, MAX_SEALED_ENTRIES, SealJournals
+from coord.core.journal.sealing import (
+    ENTRIES_AT_ONCE,
+    MAX_COMPLETED_ENTRIES,
+    MAX_SEALED_ENTRIES,
+    SealJournals,
+)
 from coord.core.journal.state import Entry, add_entry
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.records import serial_of
 from coord.core.waits.commands import SignalTask, WaitTask
+from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
 from tests.unit.core.test_references import BEGUN, DONE, STEP, Node, large
 
 
@@ -43,6 +52,51 @@ def test_the_packed_form_never_changes() -> None:
     row = (9, 2, 3, 1_234, patterns, body, ref)
     assert packing.encode_packed(9, packing.pack(entries, 1_234)) == row
     assert packing.unpack(packing.decode_packed(row)[1]) == entries
+
+    header = bytes.fromhex("0003 000004d2 0001 0000000000000001 00000000 0000")
+    listed = Refs(ref.key + bytes.fromhex("00000001 8cdc1683"))
+    opaque = packing.decode_packed((9, 4, patterns, header, listed, body))[1]
+    assert packing.encode_packed(9, opaque) == (9, 4, patterns, header, listed, body)
+    assert packing.unpack(opaque) == entries
+    assert ascii(Refs(b"\0\xff")) == "Refs(00ff)"
+
+
+def test_a_row_keeps_the_format_of_the_level_that_sealed_it() -> None:
+    node, outcomes = Node(level=9), [large(at, 300) for at in range(40)]
+    _, old = with_steps(node, *outcomes[:20])
+    node.do(SealJournals((old,)))
+    node.do(RaiseLevel(10))
+    _, new = with_steps(node, *outcomes[20:])
+    node.do(SealJournals((new,)))
+    written, read = [], []
+    chunks = iter(SnapshotEncoder(node.machine.freeze(), written.append).next_chunk, None)
+    rows = [row for name, row in decode_snapshot(chunks, read.append) if name == "sealed_journals"]
+    assert [(row[1], len(row)) for row in rows] == [(2, 26), (4, 6)]
+    assert written == read == [ref_of(one) for one in outcomes]
+    restored = node.restored()
+    check_state(restored.state)
+    assert restored.digest() == node.machine.digest()
+    entries = journal_of(restored.state).entries.of(new)
+    assert [node.read(one.outcome) for one in entries] == outcomes[20:]
+
+
+@pytest.mark.parametrize(
+    ("level", "length", "is_sealed"),
+    [(9, 129, False), (10, MAX_COMPLETED_ENTRIES, True), (10, MAX_COMPLETED_ENTRIES + 1, False)],
+)
+def test_a_long_journal_is_sealed_once_its_task_has_completed(
+    level: int, length: int, is_sealed: bool
+) -> None:
+    node = Node(level=level)
+    held, serial = with_steps(node, *[b"%d" % at for at in range(length)])
+    tables = journal_of(node.machine.state)
+    entries = tables.entries.of(serial)
+    node.do(SealJournals((serial,)))
+    assert serial not in tables.storage.sealed
+    node.do(CompleteTasks([CompleteItem(*held, b"")]))
+    node.do(SealJournals((serial,)))
+    assert (serial in tables.storage.sealed) == is_sealed
+    assert tables.entries.of(serial) == entries
 
 
 def test_keys_that_resemble_digests_are_unchanged() -> None:
