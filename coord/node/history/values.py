@@ -19,6 +19,7 @@ MIN_VALUE_BYTES: Final = 4_096
 """The least that a value counts for, so that the budget also bounds the memory for the keys."""
 
 _ONE: Final = 1 << 32  # one more reference; the bits below it are the size
+_ONE_SMALL: Final = _ONE + MIN_VALUE_BYTES  # most values share this object
 
 
 def counted_bytes(held: bytes) -> int:
@@ -32,29 +33,35 @@ class HeldValues:
     def __init__(self, values: Values) -> None:
         self._values = values
         self._inventory = values.inventory
+        # A key is in only one of these, so its adoption takes no further memory.
         self._counts: dict[bytes, int] = {}
-        self._adopted: set[bytes] = set()
+        self._adopted: dict[bytes, int] = {}
         self._of_segments: dict[int, bytearray] = {}
         self.adopted_bytes = 0
         values.adopt, values.adopted = self._adopt, self._adopted
 
     def hold(self, held: bytes | bytearray) -> None:
         """Count references."""
-        counts = self._counts
         for key, size in HELD.iter_unpack(held):
-            counts[key] = counts.get(key, max(size, MIN_VALUE_BYTES)) + _ONE
+            counts = self._adopted if key in self._adopted else self._counts
+            if key in counts:
+                counts[key] += _ONE
+            else:
+                counts[key] = _ONE + size if size > MIN_VALUE_BYTES else _ONE_SMALL
 
     def release(self, held: bytes | bytearray) -> None:
         """Undo `hold`."""
-        counts, garbage = self._counts, []
+        garbage = []
         for key, _ in HELD.iter_unpack(held):
-            counts[key] -= _ONE
-            if counts[key] < _ONE:
-                size = counts.pop(key)
-                if key in self._adopted:
-                    self._adopted.remove(key)
-                    self.adopted_bytes -= size
-                    garbage.append(key)
+            counts = self._adopted if key in self._adopted else self._counts
+            left = counts[key] - _ONE
+            if left >= _ONE:
+                counts[key] = _ONE_SMALL if left == _ONE_SMALL else left
+                continue
+            del counts[key]
+            if counts is self._adopted:
+                self.adopted_bytes -= left
+                garbage.append(key)
         if garbage:
             self._inventory.add_stored(garbage)
             self._inventory.sweep_again()
@@ -94,8 +101,10 @@ class HeldValues:
             del keys[:count]
 
     def _lacks(self, key: bytes) -> bool:
-        is_here = key in self._adopted or key in self._inventory
-        return key in self._counts and (not is_here or key in self._inventory.missing)
+        is_missing = key in self._inventory.missing
+        if key in self._adopted:
+            return is_missing
+        return key in self._counts and (is_missing or key not in self._inventory)
 
     async def _sync(self) -> None:
         outcomes: asyncio.Queue[Exception | None] = asyncio.Queue(1)
@@ -107,10 +116,9 @@ class HeldValues:
     def _adopt(self, garbage: list[bytes]) -> list[bytes]:
         rest = []
         for key in garbage:
-            count = self._counts.get(key)
-            if count is None:
-                rest.append(key)
-            elif key not in self._adopted:
-                self._adopted.add(key)
+            if (count := self._counts.pop(key, None)) is not None:
+                self._adopted[key] = count
                 self.adopted_bytes += count % _ONE
+            elif key not in self._adopted:
+                rest.append(key)
         return rest

@@ -56,8 +56,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "history-releases-a-shared-value",
         "coord/node/history/values.py",
-        "if counts[key] < _ONE:",
-        "if counts[key] < 2 * _ONE:",
+        "if left >= _ONE:",
+        "if left >= 2 * _ONE:",
         _STORE,
     ),
     mutant(
