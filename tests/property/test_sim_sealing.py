@@ -15,7 +15,7 @@ STATE = "coord.core.journal.state"
 
 def not_stored(original, refs, namespace, plain):
     ref = original(refs, namespace, plain)
-    del refs._new[ref]
+    del refs._new[ref.key]
     return ref
 
 

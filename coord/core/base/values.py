@@ -160,8 +160,9 @@ class References:
         self.count = 0
         self.size = 0  # the sum of their sizes
         self._by_namespace: dict[str, tuple[int, int]] = {}
-        self._new: dict[Ref, bytes] = {}  # plain bytes of the current batch
-        self._compressed: dict[Ref, bytes] = {}  # stored forms of the current batch
+        # Of the current batch, by key.
+        self._new: dict[bytes, tuple[Ref, bytes]] = {}  # plain bytes
+        self._compressed: dict[bytes, NewValue] = {}
 
     @property
     def saved_bytes(self) -> int:
@@ -180,17 +181,17 @@ class References:
             if len(value) < self.min_bytes:
                 return value
             plain, value = value, ref_of(value)
-            self._new[value] = plain
+            self._new[value.key] = value, plain
         elif isinstance(value, Compressed):
             stored, value = value.stored, Ref(value.key, value.size, value.crc)
-            self._compressed[value] = stored
+            self._compressed[value.key] = NewValue(value, stored)
         self.add(namespace, 1, value.size)
         return value
 
     def move_to_disk(self, namespace: str, plain: bytes) -> Ref:
         """Do the same as `hold`, but return a reference however small the value is."""
         ref = ref_of(plain)
-        self._new[ref] = plain
+        self._new[ref.key] = ref, plain
         self.add(namespace, 1, ref.size)
         return ref
 
@@ -225,15 +226,19 @@ class References:
     def at_hand(self, value: Value) -> bytes | None:
         """Return the plain bytes of a value if it is inline, or if the current batch has passed
         them to `hold`. The answer is the same on every node."""
-        return self._new.get(value) if isinstance(value, Ref) else value
+        if not isinstance(value, Ref):
+            return value
+        new = self._new.get(value.key)
+        return None if new is None else new[1]
 
     def take_new(self) -> list[NewValue]:
         """End a batch, and return the values that it has added."""
         if not self._new and not self._compressed:
             return []
-        stored = {ref: PLAIN + plain for ref, plain in self._new.items()} | self._compressed
+        new = {key: NewValue(ref, PLAIN + plain) for key, (ref, plain) in self._new.items()}
+        new.update(self._compressed)
         self._new, self._compressed = {}, {}
-        return [NewValue(ref, form) for ref, form in stored.items()]
+        return list(new.values())
 
     def add(self, namespace: str, count: int, size: int) -> None:
         """Count references whose sizes add up to `size`. Negative numbers drop them."""

@@ -90,7 +90,7 @@ class Entry:
     @property
     def size(self) -> int:
         """The bytes that it counts for, without its input."""
-        return entry_size(self.key, self.outcome, self.signal) + len(self.detail + self.marks)
+        return entry_size(self.key, self.outcome, self.signal) + len(self.detail) + len(self.marks)
 
     @property
     def is_discarded(self) -> bool:
@@ -385,16 +385,16 @@ def tables_size(tables: JournalTables) -> int:
 
 def entry_size(key: str, outcome: Value, signal: str = "") -> int:
     """Return the size of one entry."""
-    size = ENTRY_BYTES + len(key) + size_of(outcome)
+    size = ENTRY_BYTES + len(key) + (len(outcome) if isinstance(outcome, bytes) else outcome.size)
     return size + len(signal.encode()) + 1 if signal else size
 
 
 def saved_bytes(limits: Limits, outcome: Value) -> int:
     """Return the bytes by which a reference is smaller than an outcome, or 0 if that stays inline.
     The result is the same before and after the outcome's conversion."""
-    if isinstance(outcome, Ref) or len(outcome) >= limits.min_referenced_bytes:
-        return size_of(outcome) - REF_BYTES
-    return 0
+    if isinstance(outcome, Ref):
+        return outcome.size - REF_BYTES
+    return len(outcome) - REF_BYTES if len(outcome) >= limits.min_referenced_bytes else 0
 
 
 def check_room(
@@ -410,13 +410,16 @@ def check_room(
     """Return why the journal of a task cannot take such an entry, or None. `times`: how often its
     bytes must fit."""
     journal, limits = tables.journals.get(task.serial), ctx.limits
+    size, entries = entry_size(key, outcome, signal), 0 if journal is None else journal.last
+    total = task.journal_size + times * size
+    is_small = total <= limits.max_journal_bytes and total <= limits.max_journal_plain_bytes
+    if is_small and entries < limits.max_journal_entries:
+        return None  # it fits even if nothing is exempt or on disk
     if journal is not None and key.endswith(_EXEMPT) and ctx.level >= _FETCHES_LEVEL:
-        return _check_fetch(limits, journal, task.journal_size + entry_size(key, outcome, signal))
-    entries = 0 if journal is None else journal.last - _exempt(ctx, journal).entries
-    if entries >= limits.max_journal_entries:
+        return _check_fetch(limits, journal, task.journal_size + size)
+    if entries - _exempt(ctx, journal).entries >= limits.max_journal_entries:
         return limit_exceeded("entries_of_one_journal", limits.max_journal_entries)
-    size, saved = entry_size(key, outcome, signal), saved_bytes(limits, outcome)
-    return _check_bytes(ctx, journal, task.journal_size + times * size, times * saved, 1)
+    return _check_bytes(ctx, journal, total, times * saved_bytes(limits, outcome), 1)
 
 
 def _exempt(ctx: Context, journal: Journal | None) -> Fetches:

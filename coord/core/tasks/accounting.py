@@ -134,5 +134,5 @@ def grow_task(tables: TaskTables, task: Task, grown: int) -> None:
     """Add bytes to a task in any state."""
     queue = tables.queues[task.queue]
     resize(tables, queue, task, task.size + grown)
-    if task.finished and task.flow is None and not task.kept and is_compact(tables, task):
+    if task.state is COMPLETED and task.flow is None and not task.kept and is_compact(tables, task):
         queue.completed_size += grown

@@ -14,6 +14,7 @@ from coord.core.base.values import Ref, Value, ref_of
 from coord.core.costs.ancestry import ancestry_of
 from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
+from coord.core.journal.state import Entry
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
 from coord.core.tasks.attempts.model_calls import TAKEN_BACK, ReportedCall
@@ -199,8 +200,9 @@ class Capture:
         self.gaps.append(Gap(from_ms, to_ms, reason, self._ctx.revision))
 
     def _note_turn(self, task: Task, state: Value) -> None:
-        if any(entry.input for entry in self._journal.entries.of(task.serial)):
-            times, steps = (task.submitted_wall_ms, self._ctx.wall_ms), self._steps_of(task.serial)
+        entries = self._journal.entries.of(task.serial)
+        if any(entry.input for entry in entries):
+            times, steps = (task.submitted_wall_ms, self._ctx.wall_ms), _steps_of(entries)
             # The restart is about to put a large state into the value store.
             if isinstance(state, bytes) and self._ctx.refs.converts(state):
                 state = ref_of(state)
@@ -276,20 +278,14 @@ class Capture:
             terms = " ".join([terms, *more])
         is_replaceable = task.cause and self._ctx.level >= _SUCCESSORS_LEVEL
         successor = merged_into(self._tables, task) if is_replaceable else ""
-        if task.journal_size or task.spending is not None or flow is not None or successor:
+        entries = self._journal.entries.of(serial) if task.journal_size else []
+        if entries or task.spending is not None or flow is not None or successor:
             given = None if flow is None else workflows.input_of(self._state, task)
-            body += (self._steps_of(serial), _spending_of(task), given, task.options.payload_form)
-        if task.journal_size and flow is None and self._is_turn(task):
+            body += (_steps_of(entries), _spending_of(task), given, task.options.payload_form)
+        if entries and flow is None and _is_turn(task, entries):
             terms += f" {CONVERSATION}"
         terms += f" {term_of_task(self._state, task)}"
         self._add(head, terms, error, (*body, successor) if successor else body)
-
-    def _is_turn(self, task: Task) -> bool:
-        """Return whether a task is likely to repeat the text of earlier ones."""
-        entries = self._journal.entries.of(task.serial)
-        return any(name == _CHAT_LABEL for name, _ in task.labels) or any(
-            entry.input or entry.key.startswith(_SESSION_STEP) for entry in entries
-        )
 
     def _add_blocks(self, completions: list[Completion]) -> None:
         wall_ms = self._ctx.wall_ms
@@ -336,15 +332,6 @@ class Capture:
         terms.append(term(namespace, "parent", link.parent))
         parent = self._tables.tasks.get(link.parent)
         return link.parent, "" if parent is None else parent.queue[1]
-
-    def _steps_of(self, serial: int) -> list[tuple[Any, ...]]:
-        return [
-            (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal)
-            + ((e.detail,) if e.detail or e.input or e.marks else ())
-            + ((e.input, e.duration_ms) if e.input or e.marks else ())
-            + ((e.marks,) if e.marks else ())
-            for e in self._journal.entries.of(serial)
-        ]
 
     def _add(
         self, head: tuple[Any, ...], terms: str, error: str, body: Any, at_ms: int = 0
@@ -394,6 +381,28 @@ def lease_end(task: Task, lease: Lease, wall_ms: int, now_ms: int) -> list[Any]:
         charges = (dict(lease.charges), {}, 0, {})
     started_ms = wall_ms - (now_ms - task.since_ms)
     return [number, lease.worker, token, started_ms, wall_ms, outcome, reason, charges]
+
+
+def _is_turn(task: Task, entries: list[Entry]) -> bool:
+    """Return whether a task is likely to repeat the text of earlier ones."""
+    for entry in entries:
+        if entry.input or entry.key.startswith(_SESSION_STEP):
+            return True
+    return any(name == _CHAT_LABEL for name, _ in task.labels)
+
+
+def _steps_of(entries: list[Entry]) -> list[tuple[Any, ...]]:
+    """Return the entries as records store them, without the empty fields at their ends."""
+    steps: list[tuple[Any, ...]] = []
+    for e in entries:
+        step = (e.key, e.state, e.outcome, e.token, e.attempt, e.worker, e.wall_ms, e.signal)
+        if e.marks:
+            steps.append((*step, e.detail, e.input, e.duration_ms, e.marks))
+        elif e.input:
+            steps.append((*step, e.detail, e.input, e.duration_ms))
+        else:
+            steps.append((*step, e.detail) if e.detail else step)
+    return steps
 
 
 def _spending_of(task: Task) -> tuple[Any, Any] | None:

@@ -51,8 +51,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "journal-limit-depends-on-conversion",
         "coord/core/journal/state.py",
-        "if isinstance(outcome, Ref) or len(outcome) >= limits.min_referenced_bytes:",
-        "if isinstance(outcome, Ref):",
+        "return len(outcome) - REF_BYTES if len(outcome) >= limits.min_referenced_bytes else 0",
+        "return 0",
         "tests/unit/core/test_references.py::test_the_limit_of_a_journal_ignores_conversion",
     ),
     mutant(
