@@ -318,6 +318,8 @@ def _check_end(directory: str, state: Recovered, stopped_at: int) -> None:
 def _finish(fs: FileSystem, state: Recovered) -> None:
     """Make the recovered WAL durable, without the torn tail: from now on, it counts as such.
 
-    This may include the seal before an active segment without records."""
-    for segment in state.segments[-2:]:
+    This includes the seal before an active segment without records. One that has records was used
+    only after that seal had been synced."""
+    is_used = bool(state.segments) and state.segments[-1].has_records
+    for segment in state.segments[-1 if is_used else -2 :]:
         rewrite(fs, segment.path, read_file(fs, segment.path)[: segment.size], cut=True)

@@ -210,6 +210,19 @@ def test_room_behind_the_records_is_no_torn_tail() -> None:
     assert disk.get(path) == whole
 
 
+def test_a_start_does_not_copy_a_segment_whose_seal_is_known_to_be_durable() -> None:
+    disk = SimDisk()
+    wal = open_wal(disk, 600)
+    for entry in entries(1, 10):
+        wal.append([entry])
+    wal.sync()
+    _, active = segments(disk)
+    synced: set[str] = set()
+    disk.fault = lambda operation, path: synced.add(path) if operation == "fdatasync" else None
+    open_wal(disk, 600).close()
+    assert {path.removesuffix(".tmp") for path in synced if ".wal" in path} == {active}
+
+
 def test_room_is_reserved_ahead_and_given_back_by_a_seal() -> None:
     disk = SimDisk()
     wal = open_wal(disk, 600, reserve_bytes=300)
