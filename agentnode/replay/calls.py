@@ -145,7 +145,8 @@ def step_of(
     in_thread = function is asyncio.to_thread and key is None and bool(args) and callable(args[0])
     if in_thread:
         function, args = args[0], args[1:]
-    former, generated = "", list[tuple[Any, str]]()
+    former = ""
+    generated: Sequence[tuple[Any, str]] = ()
     if key is not None:
         name = identity = check_key(key)
     else:

@@ -209,7 +209,7 @@ def call_site() -> tuple[str, list[Code]]:
     site = ""
     codes: list[Code] = []
     while frame is not None:
-        code = code_of(frame.f_code, frame.f_globals)
+        code = _codes.get(id(frame.f_code)) or code_of(frame.f_code, frame.f_globals)
         if code.is_entry_point:
             break
         if not code.is_library:

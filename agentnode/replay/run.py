@@ -155,10 +155,11 @@ class Run:
             self.journal.write_through(self.output)
             await self.output.load(segments)
             entries = [entry for entry in entries if not is_output(entry)]
-        self.history.load(entries)
+        if entries:
+            self.history.load(entries)
         if self.history.failures or self.history.last_failed_attempt:
             self.handled_children = handled_children(entries)
-        await self._drop_failures_of_ended_attempt()
+            await self._drop_failures_of_ended_attempt()
         if self.source and self.history.has_calls(self.held.claim.handover):
             self.guard = Guard(self, entries)
             await self.guard.start()

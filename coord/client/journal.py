@@ -152,14 +152,13 @@ class Journal:
         only if the whole request fails."""
         messages, size = [], 0
         for item in items:
-            message = pb.JournalItem(
-                task_id=task.task_id,
-                fencing_token=task.fencing_token,
-                state=item.state,  # type: ignore[arg-type]
-                key=item.key,
-                repeatable=item.repeatable,
-                charges=None if item.charges is None else charges_message(item.charges),
-            )
+            message = pb.JournalItem()  # keywords take longer
+            message.task_id, message.fencing_token = task.task_id, task.fencing_token
+            message.state, message.key = item.state, item.key  # type: ignore[assignment]
+            if item.repeatable:
+                message.repeatable = item.repeatable
+            if item.charges is not None:
+                message.charges.CopyFrom(charges_message(item.charges))
             if item.input or item.duration_ms:
                 message.input, message.duration_ms = item.input, item.duration_ms
             if item.marks:
