@@ -18,6 +18,8 @@ from chaos.nemeses.base import Nemesis, pick
 from chaos.nemeses.snapshots import CALL_MS, Snapshots
 from coord.client import CoordError
 from coord.localcluster.launch import Setting
+from coord.storage.values.segments.segment import CRC_BYTES, ENTRY_BYTES, Segment, number_of
+from coord.storage.wal import OsFileSystem
 
 GARBAGE = "chaos-garbage"
 LEADS_WITHIN_S = 5.0
@@ -58,12 +60,31 @@ class ValueDamage(Nemesis):
         return
 
     def _damage(self, directory: Path) -> None:
-        path = directory / "values.db"
-        if not path.exists():
-            return
         if self.variant == "deleted":
-            shutil.rmtree(directory)
-        elif self.variant == "truncated":
+            shutil.rmtree(directory, ignore_errors=True)
+            return
+        for path in directory.glob("*.values"):
+            self._damage_segment(Segment(OsFileSystem(), str(directory), number_of(path.name) or 0))
+        if (path := directory / "values.db").exists():
+            self._damage_database(path)
+
+    def _damage_segment(self, segment: Segment) -> None:
+        entries = segment.load()
+        if self.variant == "truncated":
+            os.truncate(segment.values_path, segment.values_bytes // 2)
+        elif entries:
+            is_lost = self.variant == "lost"
+            path = segment.keys_path if is_lost else segment.values_path
+            with contextlib.closing(OsFileSystem().open_append(path)) as file:
+                for number, (_, offset, length) in list(enumerate(entries))[::2]:
+                    kept = length // 2 if self.variant == "torn" else CRC_BYTES
+                    if is_lost:
+                        file.overwrite(number * ENTRY_BYTES, bytes(ENTRY_BYTES))
+                    else:
+                        file.overwrite(offset + kept, bytes(length - kept))
+
+    def _damage_database(self, path: Path) -> None:
+        if self.variant == "truncated":
             os.truncate(path, path.stat().st_size // 2)
         else:
             # The file may still be damaged from the last time.
@@ -83,7 +104,7 @@ class ValueDamage(Nemesis):
 
 
 class ValueCrash(Snapshots):
-    """Kill a node in the middle of a transaction of its value store, while snapshots are frequent.
+    """Kill a node in the middle of a change of its value store, while snapshots are frequent.
 
     write: values that are in the log are being stored. gc: garbage is being deleted. transfer: the
     node was away, and is storing the values of a snapshot that it receives.

@@ -17,6 +17,7 @@ from chaos.nodes.values import FaultyStore
 from coord.node.config import load_config
 from coord.node.node import Hardware
 from coord.node.serve import run
+from coord.storage.values.node_store import NodeStore
 
 LOOK_EVERY_S = 0.01
 
@@ -73,7 +74,7 @@ def main(folder: Path) -> int:
         now_ns,
         steered.wall.now_ns,
         lambda: now_ns() / 1e9,
-        partial(FaultyStore, steered.disk),
+        partial(NodeStore, open_database=partial(FaultyStore, steered.disk)),
     )
     with faulty_history(steered.disk), prolonged_replay(steered.is_replaying):
         return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)

@@ -20,6 +20,9 @@ from dataclasses import dataclass, field
 
 from chaos.nodes.control import MachineFaults
 from coord.storage.wal import AppendFile, FileLock, OsFileSystem
+from coord.storage.wal.filesystem import ReadFile
+
+_LAST_SYNCED = {"write": ".keys", "delete": "deleted"}
 
 
 class FaultyDisk:
@@ -44,6 +47,10 @@ class FaultyDisk:
             if not unsynced.data:
                 unsynced.start = self._real.size(path)
             return _FaultyFile(self, path, file, unsynced)
+
+    def open_read(self, path: str) -> ReadFile:
+        """Only the value store uses this, and it reads nothing before it is synced."""
+        return self._real.open_read(path)
 
     def read_all(self, path: str) -> bytes:
         with self.mutex:
@@ -153,7 +160,8 @@ class _FaultyFile:
 
     def __init__(self, disk: FaultyDisk, path: str, real: AppendFile, unsynced: _Unsynced) -> None:
         self._disk, self._path, self._real, self._unsynced = disk, path, real, unsynced
-        self._store = "snapshots" if os.path.dirname(path).endswith("/snapshots") else "log"
+        folder = os.path.basename(os.path.dirname(path))
+        self._store = folder if folder in ("snapshots", "values") else "log"
 
     def write(self, data: bytes | memoryview) -> int:
         self._disk.refuse_if_full()
@@ -193,6 +201,8 @@ class _FaultyFile:
             with self._disk.mutex:
                 self._unsynced.clear()
             raise
+        if self._store == "values":
+            self._die_if_due()
         share = self._disk.faults().power_cut_permille
         with self._disk.mutex:
             if share is not None and not self._unsynced.empty:
@@ -202,6 +212,13 @@ class _FaultyFile:
 
     def close(self) -> None:
         self._real.close()
+
+    def _die_if_due(self) -> None:
+        """Kill the process before the last sync of a write or a deletion of values."""
+        name, change = os.path.basename(self._path), self._disk.faults().dies_in_store
+        if change and _LAST_SYNCED[change] in name:
+            self._disk.note(f"killed during a {change} in the value store")
+            os.kill(os.getpid(), signal.SIGKILL)
 
     def _stays_here(self) -> bool:
         """Return whether newly written data stays in this process until it is synced."""

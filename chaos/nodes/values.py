@@ -1,5 +1,5 @@
-"""The value store on a faulty disk. SQLite has its own file access, so the faults apply to each of
-its transactions as a whole."""
+"""The value store below feature level 10 on a faulty disk. SQLite has its own file access, so the
+faults apply to each of its transactions as a whole."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from coord.storage.wal import DiskFullError, SyncFailedError
 class FaultyStore(SqliteStore):
     """A value store that shares the faults of `disk`."""
 
-    def __init__(self, disk: FaultyDisk, directory: str) -> None:
-        super().__init__(directory)
+    def __init__(self, disk: FaultyDisk, directory: str, *, read_only: bool) -> None:
+        super().__init__(directory, read_only=read_only)
         self._disk = disk
 
     def write(self, values: Mapping[bytes, bytes]) -> None:

@@ -141,6 +141,17 @@ class _SimFile:
         self._inode.unsynced.append(change)
 
 
+class _SimReadFile:
+    def __init__(self, inode: _Inode) -> None:
+        self._inode = inode
+
+    def read_at(self, offset: int, length: int) -> bytes:
+        return bytes(self._inode.content[offset : offset + length])
+
+    def close(self) -> None:
+        """Do nothing, because no resource is held."""
+
+
 class _SimLock:
     def __init__(self, locks: set[str], path: str) -> None:
         self._locks = locks
@@ -207,6 +218,18 @@ class SimDisk:
         """Flip one bit of a file, both in the durable content and in the content that readers
         see."""
         self.put(path, _flipped(self.get(path), bit))
+
+    def decay(self, path: str, offset: int, data: bytes) -> None:
+        """Replace durable bytes of a file. Unlike `put`, this also affects files that are open."""
+        inode = self._inode(path)
+        for_readers, durable = inode.content, bytearray(inode.durable)
+        for content in (for_readers, durable):
+            content[offset : offset + len(data)] = data[: max(0, len(content) - offset)]
+        inode.durable = bytes(durable)
+
+    def destroy(self, directory: str) -> None:
+        """Durably remove a directory with its files. This does not count as a change."""
+        self._directories.pop(directory, None)
 
     def get(self, path: str) -> bytes:
         """Return the content of a file as a reader sees it."""
@@ -304,6 +327,10 @@ class SimDisk:
                 _apply(inode.content, _Truncate(0))
                 inode.unsynced.append(_Truncate(0))
         return _SimFile(self, path, self._inode(path))
+
+    def open_read(self, path: str) -> _SimReadFile:
+        self._check_up(path)
+        return _SimReadFile(self._inode(path))
 
     def read_all(self, path: str) -> bytes:
         self._check_up(path)

@@ -52,22 +52,22 @@ class ValueChecks:
         store = node.value_store
         if fault.kind in ("crash_before_store", "crash_in_gc"):
             node.power_at_write = True
-            store.crash_in = "delete" if fault.kind == "crash_in_gc" else "write"
-            store.crash_after_commit = self._rng.random() < 0.5
+            change = "delete" if fault.kind == "crash_in_gc" else "write"
+            store.crash_during(change, self._rng.random())
         elif fault.kind == "crash_in_transfer":
             node.dies_at_values = self._rng.randrange(3)
         elif fault.kind == "lose_store":
-            live = self._live_keys()
-            if all(key not in live or self._is_elsewhere(key, node) for key in store.rows):
-                self._harmed.update(store.rows)
+            live, keys = self._live_keys(), store.stored_keys()
+            if all(key not in live or self._is_elsewhere(key, node) for key in keys):
+                self._harmed.update(keys)
                 store.lose_all()
         else:
-            spare = [key for key in store.rows if self._is_elsewhere(key, node)]
+            spare = [key for key in store.stored_keys() if self._is_elsewhere(key, node)]
             for key in self._rng.sample(spare, min(len(spare), 4)):
                 self._harmed.add(key)
-                crc, value = store.rows.pop(key)
-                if fault.kind != "lose_value":
-                    store.rows[key] = crc, self._spoiled(value, torn=fault.kind == "tear_value")
+                value, torn = store.stored(key) or b"", fault.kind == "tear_value"
+                is_lost = fault.kind == "lose_value"
+                store.spoil(key, None if is_lost else self._spoiled(value, torn=torn))
 
     def _spoiled(self, value: bytes, *, torn: bool) -> bytes:
         at = self._rng.randrange(len(value))
@@ -79,7 +79,7 @@ class ValueChecks:
         return any(self._is_intact(key, other) for other in self._nodes if other is not node)
 
     def _is_intact(self, key: bytes, node: HardenedNode) -> bool:
-        return node.value_store.rows.get(key, (0, None))[1] == self._written[key]
+        return node.value_store.stored(key) == self._written[key]
 
     # Checks
 
@@ -97,7 +97,7 @@ class ValueChecks:
     def check_repaired(self) -> None:
         """Check that no store still has a damaged value, although nothing may have read it."""
         for node in self._nodes:
-            if not all(self._is_intact(key, node) for key in node.value_store.rows):
+            if not all(self._is_intact(key, node) for key in node.value_store.stored_keys()):
                 raise Violation(f"{node.node_id} has not repaired a damaged value")
 
     def read_everything(self, members: Iterable[SimNode]) -> None:

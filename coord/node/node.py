@@ -39,8 +39,7 @@ from coord.replication.port import ReplicaStatus, ReplicationError, Replicator, 
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.security.node_files import CertificateError
 from coord.storage.backup.errors import BackupError
-from coord.storage.values.port import ValueStore
-from coord.storage.values.sqlite import SqliteStore
+from coord.storage.values.node_store import NodeStore, OpenValues
 from coord.storage.wal.errors import StorageError
 from coord.storage.wal.filesystem import FileSystem, OsFileSystem
 
@@ -70,7 +69,7 @@ class Hardware:
     monotonic_ns: Callable[[], int] = time.monotonic_ns
     wall_ns: Callable[[], int] = time.time_ns
     lease_clock: Callable[[], float] = seconds_passed  # for the leader lease and stale reads
-    open_values: Callable[[str], ValueStore] = SqliteStore
+    open_values: OpenValues = NodeStore
 
 
 class Node:

@@ -250,6 +250,12 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.workflow",
     ),
     "chaos.handlers": ("agentnode", "coord.client"),
+    "chaos.nemeses.values": (
+        "coord.client",
+        "coord.localcluster",
+        "coord.storage.values",
+        "coord.storage.wal",
+    ),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
     "chaos.nodes.replay": ("coord.replication",),
     "chaos.nodes": (

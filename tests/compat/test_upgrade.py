@@ -118,10 +118,10 @@ async def raised(cluster: LocalCluster, old: Build) -> None:
 
 async def refused_again(nodes: MixedCluster, node_id: str, old: Build) -> None:
     """A node that is started with the old build after the level was raised says why it cannot take
-    part: its snapshot, its log, its peers or its replaced certificate tell."""
+    part: its format, snapshot, log, peers or replaced certificate tell."""
     await asyncio.to_thread(nodes.cluster.stop, node_id)
     known = f"feature levels? (up to )?{old.level}"
-    stored = "state format 2|command kind|lacks the extended key usage"
+    stored = "IDENTITY has format 2|state format 2|command kind|lacks the extended key usage"
     why = re.compile(f"{stored}|supports {known}|supports levels up to")
     with nodes.alone(node_id, old) as log:
         await eventually(lambda: why.search(log.read_text()), 60, f"an explanation in {log}")

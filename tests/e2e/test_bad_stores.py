@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 
@@ -70,13 +69,10 @@ async def test_a_follower_repairs_a_value_that_is_never_read(tmp_path: Path) -> 
                 await client.kv.put("k", "v")
             await cluster.kill("n3")
 
-        def sql(statement: str) -> list[tuple[bytes]]:
-            with contextlib.closing(sqlite3.connect(directory / "values/values.db")) as db, db:
-                return db.execute(statement).fetchall()
-
         await stop_after_a_snapshot()
-        (intact,) = sql("SELECT value FROM stored")
-        sql("UPDATE stored SET value = zeroblob(length(value))")
+        (segment,) = directory.glob("values/*.values")
+        intact = segment.read_bytes()
+        segment.write_bytes(bytes(len(intact)))
         await cluster.start("n3")
         found: list[tuple[str, int, int]] = []
         while ("n3", 1, 1) not in found:
@@ -85,4 +81,4 @@ async def test_a_follower_repairs_a_value_that_is_never_read(tmp_path: Path) -> 
             found = [(one.id, one.value_scans, one.damaged_values) for one in nodes]
         await work_until(client, "n3", lambda _, alarms: not alarms)
         await stop_after_a_snapshot()
-        assert intact in sql("SELECT value FROM stored")
+        assert any(intact in one.read_bytes() for one in directory.glob("values/*.values"))

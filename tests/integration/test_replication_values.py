@@ -12,9 +12,12 @@ from coord.replication.election import ElectionTimes
 from coord.replication.engine.evicted import can_evict
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicaSettings
+from coord.storage.values import node_store
 from coord.storage.values.errors import ValueUnavailableError
 from coord.storage.values.front import Values
-from coord.storage.values.sqlite import FILE_NAME, SqliteStore
+from coord.storage.values.node_store import NodeStore
+from coord.storage.wal import DataDirectory
+from coord.storage.wal.read_only import ReadOnlyFileSystem
 from tests.support.replication import RealCluster
 from tests.support.value_machine import DROP, ValueMachine, key_of, value_of
 from tests.support.waiting import eventually
@@ -27,8 +30,12 @@ VALUES = [value_of(number) for number in range(30)]
 KEYS = [key_of(value) for value in VALUES]
 
 
-@pytest.fixture
-async def cluster(tmp_path: Path) -> AsyncIterator[RealCluster]:
+@pytest.fixture(params=["database", pytest.param("segments", marks=pytest.mark.slow)])
+async def cluster(
+    tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[RealCluster]:
+    if request.param == "segments":  # this machine has no feature levels
+        monkeypatch.setattr(node_store, "SEGMENTS_LEVEL", 0)
     async with RealCluster(tmp_path, settings=SETTINGS, machine=ValueMachine) as running:
         yield running
         assert not running.failures
@@ -56,8 +63,17 @@ def follower(cluster: RealCluster) -> str:
 
 
 def stored(directory: Path) -> list[bytes | None]:
-    with closing(SqliteStore(str(directory / "values"), read_only=True)) as store:
+    fs = ReadOnlyFileSystem()
+    with (
+        closing(DataDirectory.inspect(str(directory), fs)) as inspected,
+        closing(NodeStore(fs, inspected, read_only=True)) as store,
+    ):
         return store.read(KEYS)
+
+
+def file_of_values(directory: Path) -> Path:
+    """Return the database, or the newest segment."""
+    return max([*directory.glob("values/values.db"), *directory.glob("values/*.values")])
 
 
 async def test_a_snapshot_brings_only_the_values_that_the_receiver_lacks(
@@ -77,7 +93,6 @@ async def test_a_snapshot_brings_only_the_values_that_the_receiver_lacks(
 async def test_a_deleted_or_damaged_store_is_repaired(cluster: RealCluster, tmp_path: Path) -> None:
     await write(cluster, VALUES)
     node_id = follower(cluster)
-    path = tmp_path / node_id / "values" / FILE_NAME
 
     async def check_repair() -> None:
         writer = values_of(cluster, node_id).writer
@@ -87,12 +102,12 @@ async def test_a_deleted_or_damaged_store_is_repaired(cluster: RealCluster, tmp_
         assert stored(tmp_path / node_id) == VALUES
 
     await cluster.stop(node_id)
-    for damage in (path.unlink, lambda: path.write_bytes(b"garbage" * 9_000)):
-        damage()
+    for damage in (Path.unlink, lambda path: path.write_bytes(b"garbage")):
+        damage(file_of_values(tmp_path / node_id))
         await cluster.start(node_id)
         await check_repair()
     await cluster.start(node_id)
-    shutil.rmtree(path.parent)
+    shutil.rmtree(tmp_path / node_id / "values")
     await check_repair()
 
 
@@ -102,7 +117,7 @@ async def test_a_value_that_no_node_has_is_an_error_and_an_alarm_until_it_is_dro
     await write(cluster, VALUES)
     for node_id in cluster.ids:
         await cluster.stop(node_id)
-        path = tmp_path / node_id / "values" / FILE_NAME
+        path = file_of_values(tmp_path / node_id)
         path.write_bytes(path.read_bytes().replace(b"value 7;", b"value 8;"))
     for node_id in cluster.ids:
         await cluster.start(node_id)

@@ -25,6 +25,7 @@ BY_TEST = (
     "tests/property/test_sim_catches.py::*",
     "tests/property/test_sim_stock.py::*",
     "tests/unit/chaos/test_broken.py::*",
+    "tests/unit/storage/values/test_segment_faults.py::*",
     "tests/combination/test_coverage.py::*",
     "tests/combination/test_planted_bugs.py::*",
     "tests/adapters/support_desk/test_load_test.py::test_a_planted_bug_fails_the_run",

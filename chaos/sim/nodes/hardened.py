@@ -15,6 +15,7 @@ from chaos.sim.clock import SimClock
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from chaos.sim.nodes.base import DIRECTORY, Entry, NodeWatcher, SimNode, member_of
 from chaos.sim.nodes.scheduler import SimOutcome
+from chaos.sim.nodes.segments import SimSegments
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
 from chaos.sim.nodes.value_store import STALL_STEP_S, SimValueStore, StoreJobs
 from chaos.sim.plan import SimPlan
@@ -33,7 +34,6 @@ from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
-from coord.storage.values.port import ValueStore
 from coord.storage.wal import DiskFullError, SnapshotMeta, SnapshotStore, SnapshotWriter, VoteFile
 from coord.storage.wal.vote import COPY_BYTES
 
@@ -81,7 +81,7 @@ class HardenedNode(SimNode):
             self.settings = replace(self.settings, log_memory_bytes=LOG_MEMORY_BYTES)
         if plan.profile in ("handover", "bad-stores"):
             self.settings = replace(self.settings, replay_entries=10)
-        self.value_store = SimValueStore(self.disk)
+        self.value_store = self._new_value_store()
         self.dies_at_values: int | None = None  # after so many more answers with values
         self._storage: OpenStorage | None = None
         self._queue: deque[tuple[int, WriteOp]] = deque()
@@ -114,7 +114,7 @@ class HardenedNode(SimNode):
         places = (DIRECTORY, f"{DIRECTORY}/journal")
         self.watcher.node_recovered(self, [one for at in places for one in self.disk.at_stake(at)])
         host = self.service.host
-        store: ValueStore = self.value_store
+        store = self.value_store.start()
         host.values.inventory.add_stored(store.keys())
         hits = self.store_faults.hits
         self._add_space_faults(storage.snapshots)
@@ -173,7 +173,10 @@ class HardenedNode(SimNode):
 
     def lose_disk(self) -> None:
         super().lose_disk()
-        self.value_store = SimValueStore(self.disk)
+        self.value_store = self._new_value_store()
+
+    def _new_value_store(self) -> SimValueStore | SimSegments:
+        return (SimSegments if self.plan.profile == "segments" else SimValueStore)(self.disk)
 
     def heal(self) -> None:
         super().heal()

@@ -36,7 +36,7 @@ LIMITS = ValueLimits(
 
 
 class SimValueStore:
-    """A `ValueStore` on a simulated disk, whose faults it shares. As in the real one, a change is
+    """A `ValueStore` on a simulated disk, whose faults it shares. As in SQLite, a change is
     atomic and durable. `rows` has the checksum and the value of each key.
 
     `crash_in` names the change, "write" or "delete", in which the power fails next."""
@@ -50,6 +50,28 @@ class SimValueStore:
         self.crash_after_commit = False
         self.is_full: Callable[[], bool] = lambda: False
         self._is_gone = False
+
+    def start(self) -> port.ValueStore:
+        """Return the store for a node that starts."""
+        return self
+
+    def stored_keys(self) -> list[bytes]:
+        """Return the keys on the disk, even while the node is down."""
+        return list(self.rows)
+
+    def stored(self, key: bytes) -> bytes | None:
+        """Return the bytes on the disk, without verifying them."""
+        return self.rows.get(key, (0, None))[1]
+
+    def spoil(self, key: bytes, value: bytes | None) -> None:
+        """Replace the bytes of a value by as many others, or lose it."""
+        crc, _ = self.rows.pop(key)
+        if value is not None:
+            self.rows[key] = crc, value
+
+    def crash_during(self, change: str, luck: float) -> None:
+        """Cut the power in the next such change. `luck`, from 0 to 1, chooses the moment."""
+        self.crash_in, self.crash_after_commit = change, luck < 0.5
 
     def write(self, values: Mapping[bytes, bytes]) -> None:
         size = sum(map(len, values.values()))

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
+from coord.core.base.table import SnapshotFormatError
 from coord.core.base.values import Ref
 from coord.core.cluster.hold import RESTORED
 from coord.core.cluster.state import GUARDED
@@ -25,6 +26,9 @@ from coord.node.recovery.errors import RecoveryError
 from coord.replication.epoch import RANDOM_BITS, epoch_of, restored_incarnation
 from coord.replication.membership import encode_members
 from coord.replication.port import Member
+from coord.storage.values.node_store import SEGMENTS_LEVEL
+from coord.storage.values.port import ValueStore
+from coord.storage.values.segments.store import SegmentStore
 from coord.storage.values.sqlite import SqliteStore
 from coord.storage.wal import (
     FileSystem,
@@ -38,7 +42,7 @@ from coord.storage.wal import (
     VoteFile,
     WriteAheadLog,
 )
-from coord.storage.wal.datadir import write_identity
+from coord.storage.wal.datadir import SEGMENTS_FORMAT, write_identity
 
 # The log of an empty node has entry 1, so it would not be sent a snapshot at that index.
 _INDEX: Final = 2
@@ -85,19 +89,27 @@ def write_seed(
     members = encode_members([alone]) if alone else b""
     meta = SnapshotMeta(_INDEX, 1, _INDEX - 1, 0, members, wall_ms)
     writer = SnapshotStore(fs, f"{path}/snapshots").begin(meta)
+    identity = Identity(target.cluster_id, target.node_id, wall_ms, True)
     try:
-        origin, refs = _copy_state(source, target, writer)
-        _copy_values(source.values(refs), path)
+        origin, refs, level = _copy_state(source, target, writer)
+        if level >= SEGMENTS_LEVEL:
+            identity = replace(identity, format=SEGMENTS_FORMAT)
+            _copy_values(source.values(refs), SegmentStore(fs, f"{path}/values"))
+        else:  # an older build may run the restored cluster
+            _copy_values(source.values(refs), SqliteStore(f"{path}/values"))
         writer.commit()
     finally:
         writer.abort()
     WriteAheadLog.open(fs, f"{path}/journal").close()
     VoteFile(fs, f"{path}/vote").store(_first_vote(origin, wall_ms, alone))
-    write_identity(fs, str(path), Identity(target.cluster_id, target.node_id, wall_ms, True))
+    write_identity(fs, str(path), identity)
 
 
-def _copy_state(source: Source, target: Target, writer: SnapshotWriter) -> tuple[str, set[Ref]]:
-    """Copy the snapshot and check its rows. Return its hash, and its references."""
+def _copy_state(
+    source: Source, target: Target, writer: SnapshotWriter
+) -> tuple[str, set[Ref], int]:
+    """Copy the snapshot and check its rows. Return its hash, references and feature level."""
+    level = 0
     refs: set[Ref] = set()
     origin = hashlib.sha256()
 
@@ -117,18 +129,20 @@ def _copy_state(source: Source, target: Target, writer: SnapshotWriter) -> tuple
                     f"{source.name} is from a newer build: it has an unknown table {name!a}; "
                     "upgrade coord to restore it"
                 )
+            if name == META:
+                level = Machine.from_rows([(name, row)]).state.level
             if name == state.settings.name and row[:1] == (GUARDED,) and not target.secured:
                 raise RecoveryError(
                     f"the cluster in {source.name} has access control, so no client could use it "
                     "without TLS; set tls_dir, or pass --secure to 'coord local up'"
                 )
-    except CodecError as error:
+    except (CodecError, SnapshotFormatError) as error:
         raise RecoveryError(f"{source.name} is damaged: {error}; use another backup") from error
-    return origin.hexdigest()[:32], refs
+    return origin.hexdigest()[:32], refs, level
 
 
-def _copy_values(values: Iterable[tuple[bytes, bytes]], path: Path) -> None:
-    with contextlib.closing(SqliteStore(f"{path}/values")) as store:
+def _copy_values(values: Iterable[tuple[bytes, bytes]], store: ValueStore) -> None:
+    with contextlib.closing(store):
         batch: dict[bytes, bytes] = {}
         size = 0
         for key, stored in values:

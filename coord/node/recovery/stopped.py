@@ -24,7 +24,7 @@ from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.membership import decode_members
 from coord.replication.recovery import recover_log
 from coord.storage.values.front import Values
-from coord.storage.values.sqlite import SqliteStore
+from coord.storage.values.node_store import NodeStore
 from coord.storage.wal import (
     CleanStop,
     DataDirectory,
@@ -59,7 +59,7 @@ class StoppedNode:
     voters: tuple[str, ...]
     was_voting: bool
     logged_runs: Capture = field(repr=False)
-    _store: SqliteStore = field(repr=False)
+    _store: NodeStore = field(repr=False)
     _logged_values: dict[bytes, bytes] = field(repr=False)  # these may not be in the store yet
 
     @property
@@ -146,7 +146,7 @@ def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
         _voters(vote, meta, later),
         was_voting=vote.join_state.standing is Standing.VOTES,
         logged_runs=runs,
-        _store=SqliteStore(directory.value_directory, read_only=True),
+        _store=NodeStore(fs, directory, read_only=True),
         _logged_values=values,
     )
 

@@ -38,8 +38,8 @@ from coord.replication.raft.snapshots.loading import load_in_thread
 from coord.replication.raft.snapshots.wiping import Wipe
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
+from coord.storage.values.node_store import NodeStore, OpenValues
 from coord.storage.values.port import ValueStore
-from coord.storage.values.sqlite import SqliteStore
 from coord.storage.wal import FileSystem, OsFileSystem, SnapshotStore
 
 log = structlog.get_logger(__name__)
@@ -62,7 +62,7 @@ class PySyncObjReplicator:
         lease_clock: Callable[[], float] = seconds_passed,
         wall: Callable[[], float] = time.time,
         security: PeerSecurity | None = None,
-        open_values: Callable[[str], ValueStore] = SqliteStore,
+        open_values: OpenValues = NodeStore,
     ) -> None:
         self._config = config
         self._machine = machine
@@ -163,7 +163,9 @@ class PySyncObjReplicator:
         )
         if self._values is not None:
             try:
-                self._value_store = self._open_values(storage.directory.value_directory)
+                self._value_store = self._open_values(
+                    self._fs, storage.directory, lambda: self._levels.required
+                )
             except BaseException:
                 storage.close()
                 raise

@@ -6,8 +6,8 @@ from coord.storage.wal.errors import StorageError
 
 
 class StoreReplacedError(StorageError):
-    """The store was damaged or deleted, and an empty one has taken its place. The failed change can
-    be repeated. Reads still find whatever is intact in the old one."""
+    """Files of the store were damaged or deleted, so no value counts as durable until it is written
+    again. The failed change can be repeated. Reads still find whatever is intact."""
 
 
 class ValueUnavailableError(Exception):

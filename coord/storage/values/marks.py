@@ -71,14 +71,14 @@ class Marks:
         return True
 
     def add_unmarked(self, keys: Iterable[bytes]) -> None:
-        """Add the unknown keys with the number 0. At start-up, the mapping is empty and the store
-        lists its keys in ascending order, so none has to be searched for."""
-        was_empty, highest, zero = not self, b"", bytes(_RECORD.size - _KEY_BYTES)
+        """Add the unknown keys with the number 0. A start adds all stored keys, so the common case
+        makes no calls."""
+        first, count, zero = self._first, self._bucket_count, bytes(_RECORD.size - _KEY_BYTES)
         for key in keys:
-            if key > highest:
-                highest = key
-                if was_empty and self._packed and len(key) == _KEY_BYTES:
-                    self._buckets[hash(key) % self._bucket_count] += key + zero
+            if self._packed and len(key) == _KEY_BYTES and key not in first:
+                bucket = self._buckets[hash(key) % count]
+                if bucket.find(key) < 0:
+                    bucket += key + zero
                     self._packed += 1
                     continue
             self.put(key, 0, replace=False)

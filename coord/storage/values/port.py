@@ -17,8 +17,8 @@ class ValueStore(Protocol):
     """A store that one thread at a time uses.
 
     Changes raise DiskFullError if there is no space, and can then be repeated. They raise
-    StoreReplacedError if the store was damaged and has started again, empty. Any other StorageError
-    means that the store cannot be used any more."""
+    StoreReplacedError if the store was damaged, so that all values have to be written again. Any
+    other StorageError means that the store cannot be used any more."""
 
     def write(self, values: Mapping[bytes, bytes]) -> None:
         """Store the values durably, replacing what their keys held. A crash leaves each one whole
@@ -31,7 +31,7 @@ class ValueStore(Protocol):
         ...
 
     def delete(self, keys: Sequence[bytes]) -> None:
-        """Delete the keys that exist."""
+        """Durably delete the keys that exist. After DiskFullError, they are all still there."""
         ...
 
     def keys(self) -> Iterator[bytes]:
@@ -46,7 +46,7 @@ class ValueStore(Protocol):
         ...
 
     def rewrite(self) -> bool:
-        """Do the next part of copying the values to a new file, which has no trace of those that
+        """Do the next part of copying the values to new files, which have no trace of those that
         were deleted before. Return whether there is more. After an error, it starts again."""
         ...
 

@@ -1,4 +1,4 @@
-"""The value store on disk: one SQLite database with a checksum for each value.
+"""The value store below feature level 10: one SQLite database with a checksum for each value.
 
 A rollback journal writes each value once, whereas SQLite's WAL would write it twice. Python
 releases the GIL for each row of a statement, and a busy event loop takes milliseconds to give it
@@ -34,6 +34,7 @@ from coord.storage.wal.io import is_full, make_directory, storage_error, sync_di
 T = TypeVar("T")
 
 FILE_NAME: Final = "values.db"
+KEY_PARTS: Final = 16
 _FORMAT: Final = 1
 _DAMAGED: Final = "damaged-"
 _JOURNAL: Final = "-journal"
@@ -235,6 +236,61 @@ class SqliteStore:
         for db in self._databases():
             db.close()
         self._db, self._old = None, []
+
+    # Migration
+
+    @property
+    def is_open(self) -> bool:
+        """True if there is a database, other than a damaged one."""
+        return self._db is not None
+
+    @property
+    def exists(self) -> bool:
+        """True if there is a database to read from, even a damaged one."""
+        return bool(self._databases())
+
+    def joined_keys(self, part: int, length: int) -> bytes:
+        """Return one of `KEY_PARTS` shares of the keys that have this length.
+
+        Like `keys`, this scans the whole index: a search could skip keys in a damaged one. Raises
+        OSError after a read error, and StoreReplacedError for damage."""
+        firsts = [bytes([first]) for first in range(part, 256, KEY_PARTS)]
+        query = (
+            "SELECT group_concat(hex(key), '') FROM stored WHERE typeof(key) = 'blob' AND "
+            f"length(key) = ? AND substr(key, 1, 1) IN ({','.join('?' * len(firsts))})"
+        )
+        with self._reading() as db:
+            (joined,) = db.execute(query, [length, *firsts]).fetchone()
+        return bytes.fromhex((joined or b"").decode())
+
+    def read_for_copy(self, keys: Sequence[bytes], max_bytes: int) -> list[bytes | None]:
+        """Do the same as `read`, but raise the errors of `joined_keys`."""
+        with self._reading() as db:
+            pairs = zip(keys, self.read(keys, max_bytes), strict=False)
+            return [_reread(db, key) if value is None else value for key, value in pairs]
+
+    def destroy(self) -> None:
+        """Delete the database, durably. Damaged ones stay until `maintain` deletes them."""
+        self._check_data_directory()
+        self._discard_copy()
+        if self._db is not None:
+            self._db.close()
+        self._db, self.size_bytes, self.reusable_bytes = None, 0, 0
+        for path in (Path(f"{self._path}{_JOURNAL}"), self._path):  # no journal may stay behind
+            try:
+                path.unlink(missing_ok=True)
+            except OSError as error:
+                raise storage_error(str(path), "remove", error) from error
+            sync_directory(OsFileSystem(), str(self._directory))
+
+    @contextmanager
+    def _reading(self) -> Iterator[sqlite3.Connection]:
+        assert self._db is not None
+        self._check_in_place()
+        try:
+            yield self._db
+        except _ERRORS as error:
+            raise self._translated(error) if _is_damage(error) else OSError(str(error)) from error
 
     # Opening
 

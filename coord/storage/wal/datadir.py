@@ -37,6 +37,7 @@ from coord.storage.wal.io import (
 )
 
 FORMAT_VERSION = 1
+SEGMENTS_FORMAT = 2  # values/ may contain segments
 LOCK_NAME = "LOCK"
 COPIED_NAME = "copied"
 RESTORING_NAME = "RESTORING"
@@ -162,6 +163,19 @@ class DataDirectory:
             write_identity(self._fs, self.path, identity)
             self.identity = identity
 
+    @property
+    def has_segments(self) -> bool:
+        """True if values are stored in segments."""
+        return self.identity.format >= SEGMENTS_FORMAT
+
+    def mark_segments(self) -> None:
+        """Durably raise the format, so that a build that cannot read segments refuses the
+        directory. Raises DiskFullError, SyncFailedError, DataDirectoryLostError."""
+        self.check_locked()
+        identity = replace(self.identity, format=SEGMENTS_FORMAT)
+        write_identity(self._fs, self.path, identity)
+        self.identity = identity
+
     def mark_copied(self, why: str) -> None:
         """Make every later start with this directory fail until an operator has looked into it.
 
@@ -170,14 +184,18 @@ class DataDirectory:
         text = why.encode()[:_MAX_REASON_BYTES]
         replace_file(self._fs, f"{self.path}/{COPIED_NAME}", text)
 
+    def check_locked(self) -> None:
+        """Raise DataDirectoryLostError if this is no longer the directory that was locked."""
+        if not self._lock.is_in_place():
+            raise DataDirectoryLostError(self.path, "it was removed, moved or replaced")
+
     def check_in_place(self, active_segment: Callable[[], str]) -> None:
         """Raise DataDirectoryLostError if this is no longer the directory that was opened, or if a
         file in use is gone.
 
         `active_segment()` returns the present segment of the WAL, which can change at any
         moment. Callable from any thread. An OSError means that the check was inconclusive."""
-        if not self._lock.is_in_place():
-            raise DataDirectoryLostError(self.path, "it was removed, moved or replaced")
+        self.check_locked()
         used = [f"{self.path}/IDENTITY", self.vote_path] if self.initialized else []
         missing = [path for path in used if not self._fs.exists(path)]
         segment = active_segment()
@@ -274,10 +292,10 @@ def _decode(path: str, data: bytes) -> Identity:
         raise StorageDamagedError(path, 0, "it is corrupt") from error
     if not intact:
         raise StorageDamagedError(path, 0, "checksum mismatch")
-    if found != FORMAT_VERSION:
+    if not FORMAT_VERSION <= found <= SEGMENTS_FORMAT:
         raise DataDirectoryError(
-            f"{path} has format {found}, but this build supports {FORMAT_VERSION}; run the version "
-            "that wrote it, or a newer one"
+            f"{path} has format {found}, but this build supports {SEGMENTS_FORMAT}; run the "
+            "version that wrote it, or a newer one"
         )
     return Identity(**values)
 

@@ -55,6 +55,18 @@ class AppendFile(Protocol):
         ...
 
 
+class ReadFile(Protocol):
+    """A file open for reading. It stays readable after its name is removed."""
+
+    def read_at(self, offset: int, length: int) -> bytes:
+        """See `FileSystem.read_at`."""
+        ...
+
+    def close(self) -> None:
+        """Close the file. Idempotent."""
+        ...
+
+
 class FileLock(Protocol):
     """An exclusive lock. It is released when the process ends."""
 
@@ -70,6 +82,10 @@ class FileSystem(Protocol):
 
     def open_append(self, path: str, *, create: bool = False) -> AppendFile:
         """Open an existing file or, with `create`, replace it by a new empty one."""
+        ...
+
+    def open_read(self, path: str) -> ReadFile:
+        """Open an existing file for many reads."""
         ...
 
     def read_all(self, path: str) -> bytes: ...
@@ -164,6 +180,24 @@ class _OsAppendFile:
             os.close(descriptor)
 
 
+class _OsReadFile:
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+
+    def read_at(self, offset: int, length: int) -> bytes:
+        data = os.pread(self._descriptor, length, offset)
+        while len(data) < length:
+            if not (more := os.pread(self._descriptor, length - len(data), offset + len(data))):
+                break
+            data += more
+        return data
+
+    def close(self) -> None:
+        if self._descriptor >= 0:
+            descriptor, self._descriptor = self._descriptor, -1
+            os.close(descriptor)
+
+
 class _OsFileLock:
     def __init__(self, path: str, descriptor: int) -> None:
         self._path = path
@@ -203,6 +237,9 @@ class OsFileSystem:
         if create:
             flags |= os.O_CREAT | os.O_TRUNC
         return _OsAppendFile(os.open(path, flags, 0o600))
+
+    def open_read(self, path: str) -> ReadFile:
+        return _OsReadFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
 
     def read_all(self, path: str) -> bytes:
         with open(path, "rb", buffering=0) as file:

@@ -18,6 +18,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "tests/unit/storage/values/test_sqlite.py",
     ),
     mutant(
+        "segment-offset-reused-after-a-truncation",
+        "coord/storage/values/segments/store.py",
+        " and max(dead, default=0) < last.values_bytes",
+        "",
+        "tests/unit/storage/values/test_segments.py",
+    ),
+    mutant(
+        "migration-drops-the-database-after-a-read-error",
+        "coord/storage/values/node_store.py",
+        "so the database stays\n            return False",
+        "so the database stays\n            self._database.destroy()",
+        "tests/unit/storage/values/test_node_store.py",
+    ),
+    mutant(
         "values-not-synced-before-a-snapshot",
         "coord/storage/values/writer.py",
         "self._syncs.append((self._written + len(self.pending), done))",

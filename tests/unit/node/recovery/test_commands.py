@@ -91,6 +91,17 @@ def test_restore_explains_the_hold_and_never_overwrites(world: World) -> None:
     assert files_in(world.data) == before
 
 
+@pytest.mark.parametrize(("level", "file", "form"), [(9, "values.db", 1), (10, "*.values", 2)])
+def test_restore_stores_values_as_the_builds_of_its_level_read_them(
+    world: World, level: int, file: str, form: int
+) -> None:
+    world.machine.state.ctx.level = level
+    restore_file(world.backup(), None, world.target)
+    world.assert_restored()
+    assert len(list(world.data.glob(f"values/{file}"))) == 1
+    assert json.loads((world.data / "IDENTITY").read_text())["format"] == form
+
+
 def test_restore_of_an_encrypted_backup_as_json(world: World) -> None:
     file = world.backup(key=create_key(world.folder / "key"))
     create_key(world.folder / "other")

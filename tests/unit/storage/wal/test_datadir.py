@@ -117,10 +117,10 @@ def _same_json(one: bytes, other: bytes) -> bool:
 def test_a_newer_format_is_refused(tmp_path: Path) -> None:
     from zlib import crc32
 
-    values = {"format": 2, "whatever": True}
+    values = {"format": 3, "whatever": True}
     values["crc32"] = crc32(json.dumps(values, sort_keys=True).encode())
     (tmp_path / "IDENTITY").write_text(json.dumps(values))
-    with pytest.raises(DataDirectoryError, match="format 2"):
+    with pytest.raises(DataDirectoryError, match="format 3"):
         DataDirectory.open(str(tmp_path), "c", "n1")
 
 
