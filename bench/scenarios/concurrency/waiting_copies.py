@@ -12,19 +12,19 @@ from pathlib import Path
 
 from bench.scenarios.concurrency.waiting_fill import recorded_step, run_payload
 from coord.core.base.values import PLAIN, Ref, ref_of
-from coord.core.journal.packing import Fields, encode_packed, pack, unpack
+from coord.core.journal.packing import Fields, Opaque, encode_packed, pack, unpack
 from coord.core.journal.queries import journal_of
 from coord.core.state import State
 from coord.core.tasks.records import encode_task, serial_of, task_id_of
 from coord.node.codec.snapshot import NamedRow, SnapshotEncoder
 from coord.node.recovery.stopped import StoppedNode, open_stopped
-from coord.storage.values.sqlite import SqliteStore
+from coord.storage.values.segments.store import SegmentStore
 from coord.storage.wal import SnapshotMeta, SnapshotStore
 from coord.storage.wal.filesystem import OsFileSystem
 
 _REVISIONS = 13  # of a run: its submit, claim, steps and wait
 _STEP_MS = 1_000
-_VALUES_AT_ONCE = 500_000  # each write rewrites the store's whole index
+_VALUES_AT_ONCE = 50_000
 
 
 def copy_run(directory: Path, task_id: str, numbers: range, sizes: Sequence[int]) -> list[str]:
@@ -38,7 +38,7 @@ def copy_run(directory: Path, task_id: str, numbers: range, sizes: Sequence[int]
         existing = chain.from_iterable(iter(lambda: view.next_rows(1_000), None))
         meta = SnapshotMeta(node.index, node.term, node.index - 1, node.term, b"", state.wall_ms)
         snapshot = SnapshotStore(OsFileSystem(), str(directory / "snapshots")).begin(meta)
-        with closing(SqliteStore(str(directory / "values"))) as store:
+        with closing(SegmentStore(OsFileSystem(), str(directory / "values"))) as store:
             store.write(values)
             rows = _Rows(chain(existing, copies.tasks(), copies.journals(store)))
             for chunk in iter(SnapshotEncoder(rows).next_chunk, None):
@@ -79,7 +79,7 @@ class _Copies:
                 task.last_attempt = last._replace(ended_wall_ms=last.ended_wall_ms - 1)
             yield "tasks", encode_task(serial, task)
 
-    def journals(self, store: SqliteStore) -> Iterator[NamedRow]:
+    def journals(self, store: SegmentStore) -> Iterator[NamedRow]:
         values: dict[bytes, bytes] = {}
         for number, serial in zip(self._numbers, self.serials, strict=True):
             entries: list[Fields] = []
@@ -89,9 +89,10 @@ class _Copies:
                 values[ref.key] = PLAIN + outcome
                 wall_ms = at_ms + step * _STEP_MS
                 entries.append((own, state, ref, serial + 1, attempt, worker, wall_ms, "", ""))
-            yield "sealed_journals", encode_packed(serial, pack(entries, self._task.journal_size))
+            packed = pack(entries, self._task.journal_size)
+            yield "sealed_journals", encode_packed(serial, Opaque(packed.patterns, packed.data))
             if len(values) >= _VALUES_AT_ONCE or serial == self.serials[-1]:
-                store.write({key: values[key] for key in sorted(values)})
+                store.write(values)
                 values.clear()
 
 
