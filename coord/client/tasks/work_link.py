@@ -33,6 +33,7 @@ from coord.client.transport.errors import (
     ClientClosedError,
     CoordError,
     DefiniteError,
+    OutcomeUnknownError,
     SessionExpiredError,
     UnauthenticatedError,
     UnimplementedError,
@@ -52,6 +53,7 @@ _FEW_SEQUENCES: Final = 1
 _RESTOCK_S: Final = 0.1
 # The time for which the link does not ask a node that stops again: it may still lead.
 _AWAY_S: Final = 2.0
+_STOP_WITHIN_S: Final = 10.0
 _NO_LEASE: Final = pb.ReleaseItem(task_id="t0")  # no task has this ID
 _SPREAD_S: Final = 2.0  # for each unit of `Discovery.crowding` above 1
 
@@ -171,6 +173,15 @@ class WorkLink:
             self._stream.stop()
             if self._stream.stopped:
                 self._stream.drain()
+            else:
+                self._start(self._close_unless_stopped(self._stream))
+
+    async def _close_unless_stopped(self, stream: WorkStream) -> None:
+        """End a stream whose node does not confirm the stop, as older nodes sometimes do not."""
+        await asyncio.sleep(_STOP_WITHIN_S)
+        if stream is self._stream and not stream.stopped:
+            message = f"the node did not stop assigning tasks within {_STOP_WITHIN_S:g} s"
+            await stream.close(OutcomeUnknownError(message, "OUTCOME_UNKNOWN", retryable=True))
 
     async def send(
         self, method: ClientMethod[Req, Rep], request: Req, session: Session, deadline: Deadline

@@ -200,7 +200,9 @@ class _WorkerStream(Stream):
             return
         self._stopping = True
         for task in self._claims.values():
-            task.cancel()
+            # A task that is cancelled before its first step never runs, so it could not report its
+            # end. Every one has started by the next turn of the loop.
+            self._loop.call_soon(task.cancel)
         self._say_stopped()
 
     def say_leader(self) -> None:
@@ -339,9 +341,12 @@ class _WorkerStream(Stream):
 
     async def _claim(self, sequence: int, slots: int) -> None:
         """Repeat the claim until it has brought tasks, or until nothing more is to be claimed."""
-        dispatcher = self._streams.dispatcher
+        dispatcher, is_busy = self._streams.dispatcher, False
         while True:
             try:
+                if is_busy:
+                    is_busy = False
+                    await asyncio.sleep(_BUSY_PAUSE_S)
                 wait_ms = await self._patience_ms()
                 asked_at = self._loop.time()
                 request = self._claim_request(sequence, slots, wait_ms)
@@ -355,9 +360,11 @@ class _WorkerStream(Stream):
                 _revive_current_task()
                 continue
             if isinstance(outcome, CallError):
-                if not await self._is_repeated(sequence, outcome):
-                    return
-                continue
+                is_busy = outcome.reason == ServiceReason.BUSY
+                if is_busy:
+                    continue
+                self._end_refused(sequence, outcome)
+                return
             claimed = call.answered(tasks.ClaimResponse, outcome)
             # An immediate empty response means that the sequence was used before. Its tasks are
             # lost by now.
@@ -402,22 +409,18 @@ class _WorkerStream(Stream):
             journal_format=hello.journal_format,
         )
 
-    async def _is_repeated(self, sequence: int, error: CallError) -> bool:
-        """Return whether a refused claim is to be repeated. Raises the errors that end the
-        stream."""
-        if error.reason == ServiceReason.BUSY:
-            await asyncio.sleep(_BUSY_PAUSE_S)
-            return True
+    def _end_refused(self, sequence: int, error: CallError) -> None:
+        """Account for a claim that was refused. Raises the errors that end the stream."""
         if error.reason == Reason.SEQUENCE_FORGOTTEN:
             self._credit.filled(sequence, 0)
             self._put(pb.ServerMessage(unused=[sequence]))
-            return False
+            return
         if error.reason == ServiceReason.SHUTTING_DOWN and self._stopping:
             if sequence in self._doubtful:
                 self._credit.filled(sequence, 0)  # unanswered: the worker asks another node
             else:
                 self._credit.untouched(sequence)
-            return False
+            return
         raise error
 
     def _assign(
