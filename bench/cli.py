@@ -54,6 +54,7 @@ QUICK_TIMING = Timing(
     active_agents=(10,),
     model_call_s=0.1,
     retention_s=10.0,
+    starved_s=4.0,
     steady_workers=2,
     blob_bytes=32 << 20,
     task_rate=300.0,

@@ -33,7 +33,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
-from bench.scenarios.concurrency import active_agents, deploy_check, steady, waiting_runs
+from bench.scenarios.concurrency import active_agents, deploy_check, starved, steady, waiting_runs
 from bench.scenarios.fleet import spread, workers
 from bench.scenarios.frameworks import langgraph, one_file
 from bench.scenarios.keys import watches
@@ -46,6 +46,7 @@ SCENARIOS: dict[str, Scenario] = {
     for scenario in (
         steady.SCENARIO,
         steady.SHORT_SCENARIO,
+        starved.SCENARIO,
         active_agents.SCENARIO,
         spread.SCENARIO,
         waiting_runs.SCENARIO,
@@ -88,6 +89,6 @@ SCENARIOS: dict[str, Scenario] = {
     )
 }
 # Scenarios that run only if they are named, because they take many minutes or hours.
-LONG = (steady.NAME, steady.SHORT)
+LONG = (steady.NAME, steady.SHORT, starved.NAME)
 # Short scenarios that a change is most likely to break.
 QUICK = ("floor", "cycle", "batch", "commit", "unary", "lock")

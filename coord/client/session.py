@@ -17,12 +17,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from pathlib import Path
 from types import TracebackType
+from typing import Any, cast
 
 from coord.client.lost import LostEvent
 from coord.client.offers import SET_WORKER, WorkerOffer
 from coord.client.shielding import shielded
 from coord.client.transport.channel import ClientMethod, Metadata, Rep, Req
 from coord.client.transport.compression import Compressor
+from coord.client.transport.congestion import StepWrites
 from coord.client.transport.errors import (
     BusyError,
     ClientClosedError,
@@ -446,6 +448,7 @@ class Writer:
     are not deduplicated, so they are not repeated once their outcome is unknown."""
 
     def __init__(self, caller: Caller, keeper: SessionKeeper, *, use_session: bool = True) -> None:
+        self.step_writes = StepWrites()
         self._caller = caller
         self._keeper = keeper
         self._use_session = use_session
@@ -486,9 +489,11 @@ class Writer:
         try:
             with await session.begin(deadline, patient=wait_ms > 0) as ticket:
                 request, sent_at_s = ticket.request(method, build), clock.now_s()
-                reply = await self._caller.call(method, request, deadline, wait_ms=wait_ms)
-                if method.renews:
-                    self._keeper.logged(session, sent_at_s)
+                if not method.renews:  # only journal writes do
+                    return await self._caller.call(method, request, deadline, wait_ms=wait_ms)
+                with self.step_writes.timed(len(cast(Any, request).items)):
+                    reply = await self._caller.call(method, request, deadline)
+                self._keeper.logged(session, sent_at_s)
                 return reply
         except SessionExpiredError:
             self._keeper.lost(session)

@@ -252,3 +252,9 @@ def test_the_steady_state_and_many_workers_are_measured(tmp_path: Path) -> None:
         assert one["total_us"] > one["leader_us"] > 0
         assert one["memory_mb"] > 0
     assert [one["operations"] for one in found["many-workers"]] == [128, 128]
+
+
+@pytest.mark.long
+def test_a_starved_cluster_loses_no_run(tmp_path: Path) -> None:
+    trial, *windows = medians(tmp_path, "--scenario", "starved")["starved"]
+    assert (trial["failed"], len(windows)) == (0, 26)

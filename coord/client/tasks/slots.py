@@ -14,6 +14,7 @@ number of free slots is negative until another task leaves.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from coord.common.records import dataclass
@@ -36,6 +37,7 @@ class Slots:
 
     def __init__(self, total: int) -> None:
         self.arrivals = 0  # tasks, since the start
+        self.limit: float = math.inf  # of active tasks, while the cluster is congested
         self._total = total
         self._free = total
         self._stated = 0
@@ -59,6 +61,20 @@ class Slots:
         """True if there are free slots that the node does not know of."""
         return self._free > 0
 
+    @property
+    def is_limited(self) -> bool:
+        """True if `limit` is in force."""
+        return self.limit < math.inf
+
+    @property
+    def stated_beyond_limit(self) -> float:
+        """The number of stated slots that `limit` does not allow to be filled."""
+        return min(self._stated, self.active + self._stated - self.limit)
+
+    def raise_limit(self, factor: float) -> None:
+        """Multiply `limit`, and remove it once it allows all slots."""
+        self.limit = math.inf if self.limit * factor >= self._total else self.limit * factor
+
     def awaits_tasks(self) -> bool:
         """Return whether the node may send a task."""
         return self._stated > 0
@@ -72,7 +88,8 @@ class Slots:
     def state(self) -> int:
         """Count the free slots, and mark them as stated: the node is told about them, and may fill
         them."""
-        stated = max(0, min(self._free, MAX_STATED - self._stated))
+        most = min(MAX_STATED, self.limit - self.active)
+        stated = max(0, int(min(self._free, most - self._stated)))
         self._free -= stated
         self._stated += stated
         return stated

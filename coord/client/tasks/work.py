@@ -17,6 +17,7 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
 from coord.client.session import Session
+from coord.client.tasks.admission import Admission
 from coord.client.tasks.claims import claimed_task
 from coord.client.tasks.emitting import Emitter
 from coord.client.tasks.held import HeldTasks
@@ -78,6 +79,9 @@ class Work(HeldTasks):
             self._know_hold,
         )
         self._link = WorkLink(core, terms, self._slots, told)
+        self._admission = Admission(
+            core.writer.step_writes, self._slots, self._link.reopen, self._link.speak
+        )
         self._leases: dict[Key, int] = {}  # the session under which each task is held
         self._emitter = Emitter(lambda: self._leases, self._send_output)
         self._arrived: dict[Key, ClaimedTask] = {}  # and not taken yet
@@ -220,6 +224,7 @@ class Work(HeldTasks):
     async def __aenter__(self) -> Work:
         self._core.check_usable()
         self._unsubscribe = self._core.keeper.on_lost(self._session_lost)
+        self._admission.start()
         self._runner = asyncio.get_running_loop().create_task(self._run())
         return self
 
@@ -241,6 +246,7 @@ class Work(HeldTasks):
     async def _close(self) -> None:
         """End at once. The client calls this too."""
         self._stop_loading()
+        self._admission.stop()
         if self._unsubscribe is not None:
             self._unsubscribe()
         if self._error is None:

@@ -14,7 +14,7 @@ from bench.report.report import ALL
 from bench.report.results import Results, Sample
 from bench.report.steady_plot import PANELS, over_time_svg
 from bench.report.targets import judge
-from bench.scenarios.concurrency import steady
+from bench.scenarios.concurrency import starved, steady
 from bench.scenarios.concurrency.active_agents import keeps_up
 from bench.scenarios.fleet import spread
 
@@ -95,3 +95,10 @@ def test_targets_compare_with_the_release():
 def test_long_scenarios_run_only_if_named():
     assert steady.NAME not in parse([]).scenarios
     assert parse(["--scenario", "steady"]).scenarios == (steady.NAME,)
+
+
+@pytest.mark.parametrize(("late", "recovered_s"), [((), 0), ((3, 5), 180), ((6,), None)])
+def test_a_starved_cluster_has_recovered_after_its_last_late_window(late, recovered_s):
+    after = [window(one, added_p99_ms=5_000 if one in late else 200) for one in range(3, 7)]
+    found = starved.summary(50, [window(1)], [window(2, per_second=10)], after)
+    assert (found["kept_percent"], found.get("recovered_s")) == (20, recovered_s)
