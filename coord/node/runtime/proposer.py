@@ -3,8 +3,7 @@
 Requests accumulate while earlier entries are in flight. As soon as the pipeline has room,
 everything that waits becomes one entry. A single request is proposed at once, a flood is proposed
 in large entries, and no timer is involved. The exceptions are requests that may be held back
-(heartbeats and keep-alives): they go with the next entry, or when their hold time is over. While
-requests come from many clients, entries are also spaced out: see `coord.node.runtime.pacing`.
+(heartbeats and keep-alives): they go with the next entry, or when their hold time is over.
 
 Renewals of leases and sessions have their own queue and go first. If they waited behind other work,
 overload would expire leases, and the repeated tasks would add to it. While other requests wait,
@@ -39,7 +38,6 @@ from coord.node.codec.principal import principal_text
 from coord.node.runtime import errors
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.fair_queue import FairQueue
-from coord.node.runtime.pacing import Pacing
 from coord.node.runtime.scheduler import Outcome, OutcomeT, Scheduler, Timer
 from coord.node.runtime.shares import Shares
 from coord.node.runtime.sliced_calls import SlicedCalls
@@ -181,8 +179,6 @@ class Proposer(Generic[OutcomeT]):
         self._hold_timer: Timer | None = None
         self._hold_due = 0.0  # the time at which that timer fires
         self._block_timer: Timer | None = None
-        self._pacing = Pacing()
-        self._gap_timer: Timer | None = None
 
     @property
     def waiting(self) -> int:
@@ -250,9 +246,7 @@ class Proposer(Generic[OutcomeT]):
             self._schedule_held(hold_ms)
         else:
             lane.queue.append(pending)
-            self._pacing.note_request(identity.session_id)
-            if self._gap_timer is None or self._queued() >= self._pacing.enough:
-                self._schedule_flush()
+            self._schedule_flush()
         return done
 
     def propose_empty(self) -> None:
@@ -269,35 +263,8 @@ class Proposer(Generic[OutcomeT]):
             while lane.queue:
                 self._telling.add((lane.pop(), error))
         self._cancel_retry()
-        self._cancel_gap()
 
     # ---- gathering
-
-    def _queued(self) -> int:
-        return self._waiting.count + self._renewals.count
-
-    def _waits_for_more(self) -> bool:
-        """Return whether the queued requests are to wait for others. A timer then ends the wait."""
-        pacing = self._pacing
-        if pacing.enough and 0 < self._queued() < pacing.enough:
-            if self._gap_timer is not None:
-                return True
-            if (due := pacing.gap_ends_at()) > self._scheduler.time():
-                self._gap_timer = self._scheduler.call_at(due, self._end_gap)
-                return True
-        self._cancel_gap()
-        return False
-
-    def _end_gap(self) -> None:
-        self._gap_timer = None
-        if self._queued() <= 1:
-            self._pacing.note_futile_gap()
-        self._fill_pipeline()
-
-    def _cancel_gap(self) -> None:
-        if self._gap_timer is not None:
-            self._gap_timer.cancel()
-            self._gap_timer = None
 
     def _schedule_flush(self) -> None:
         if self._flush_scheduled or self._retry_timer:
@@ -383,10 +350,7 @@ class Proposer(Generic[OutcomeT]):
             self._take_held()
         if self._in_flight >= self._limits.pipeline:
             self._look_for_block()
-        elif not self._waits_for_more():
-            self._fill_pipeline()
-
-    def _fill_pipeline(self) -> None:
+            return
         while (
             self._waiting.count or self._renewals.count or self._empty_wanted
         ) and self._in_flight < self._limits.pipeline:
@@ -436,9 +400,7 @@ class Proposer(Generic[OutcomeT]):
         self._clock.start()  # continues if it stood still
         self._in_flight += 1
         self.proposed += 1
-        now = self._scheduler.time()
-        self._pacing.note_proposal(now)
-        outcome.add_done_callback(partial(self._on_outcome, self.proposed, now, requests))
+        outcome.add_done_callback(partial(self._on_outcome, self.proposed, requests))
         return True
 
     def _put_back(self, requests: list[_Pending], retry_after_ms: int) -> None:
@@ -459,9 +421,7 @@ class Proposer(Generic[OutcomeT]):
             self._retry_timer.cancel()
             self._retry_timer = None
 
-    def _on_outcome(
-        self, number: int, proposed_at: float, requests: list[_Pending], outcome: Outcome[object]
-    ) -> None:
+    def _on_outcome(self, number: int, requests: list[_Pending], outcome: Outcome[object]) -> None:
         self._in_flight -= 1
         if self._waiting.count or self._renewals.count or self._empty_wanted:
             self._schedule_flush()
@@ -477,7 +437,6 @@ class Proposer(Generic[OutcomeT]):
             self._fail(requests, OutcomeUnknownError("applied without an outcome"))
             return
         self._last_applied = number
-        self._pacing.note_commit(self._scheduler.time() - proposed_at)
         told = zip(requests, applied.replies, strict=True)
         if len(requests) <= _TOLD_A_TURN and not self._telling:
             for one in told:
