@@ -51,6 +51,7 @@ class Upkeep:
         values.damaged += len(self._inventory.missing)  # found while the snapshot was loaded
         self._import: _Import | None = None
         self._lost = 0
+        self._repaired = 0  # how many of `Values.damaged` have been replaced durably
         self._collected_bytes = 0  # `released_bytes` at the last census of the state
         self._retained_bytes = 0  # of these, what only the older snapshot keeps
         self._flush_at = self._maintain_at = self._spare_at = 0.0
@@ -192,7 +193,7 @@ class Upkeep:
         values = self._values
         if values.worker is None:
             return
-        complete = not self._inventory.missing and not values.writer.pending
+        complete = self._is_repaired()
 
         def maintained(outcome: Any) -> None:
             if self._has_worked(outcome) and outcome:
@@ -200,6 +201,21 @@ class Upkeep:
 
         self._busy = True
         values.worker.run(lambda store: store.maintain(spare_bytes, complete=complete), maintained)
+
+    def _is_repaired(self) -> bool:
+        """Return whether no value is missing, and all replacements are durable. A busy node always
+        has pending values, so this waits only for those queued before the repair ended."""
+        if self._inventory.missing:
+            return False
+        damaged = self._values.damaged
+
+        def synced(error: DiskFullError | None) -> None:
+            if error is None:
+                self._repaired = damaged
+
+        if self._repaired != damaged:
+            self._values.writer.sync(synced)
+        return self._repaired == damaged
 
     def _spare_bytes(self, now: float) -> int:
         written = self._values.writer.written_bytes

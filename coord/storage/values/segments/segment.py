@@ -100,6 +100,7 @@ class Segment:
         self.keys_bytes = self.values_bytes = self.live_bytes = 0
         self.is_intact = True  # `load` found a valid entry for every byte
         self.is_lost = False  # a file was deleted or truncated while the store was open
+        self.has_remains = False  # of a failed append, which the full disk refused to cut off
 
     @property
     def size_bytes(self) -> int:
@@ -151,7 +152,9 @@ class Segment:
                 sync_file(file, self.keys_path)
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> list[Entry]:
-        """Durably add records with their keys. After DiskFullError, the files are as they were."""
+        """Durably add records with their keys. After DiskFullError, none of them is added."""
+        if self.has_remains:
+            self._roll_back()
         entries, packed, offset = [], [], self.values_bytes
         for key, record in records:
             entries.append((key, offset, len(record)))
@@ -170,6 +173,8 @@ class Segment:
     def is_in_place(self) -> bool:
         """Return whether the files have the sizes that this process left them with."""
         sizes = [size_or_zero(self._fs, path) for path in (self.keys_path, self.values_path)]
+        if self.has_remains:
+            sizes = [min(sizes[0], self.keys_bytes), min(sizes[1], self.values_bytes)]
         return sizes == [self.keys_bytes, self.values_bytes]
 
     def remove(self, *, urgently: bool) -> None:
@@ -192,6 +197,7 @@ class Segment:
 
     def _roll_back(self) -> None:
         """Entries go first: one that outlived its record would lead to the next write's bytes."""
+        self.has_remains = True
         for path, size in (
             (self.keys_path, self.keys_bytes),
             (self.values_path, self.values_bytes),
@@ -199,3 +205,4 @@ class Segment:
             with closing(open_file(self._fs, path)) as file:
                 cut_file(file, path, size)
                 sync_file(file, path)
+        self.has_remains = False

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from coord.storage.values.errors import StoreReplacedError
@@ -101,15 +102,17 @@ class SegmentStore:
 
     def delete(self, keys: Sequence[bytes]) -> None:
         """See `ValueStore.delete`. This works on a full disk. If the reserve is used up too, the
-        deletion becomes durable only once there is space, or when the segment is removed."""
+        deletion becomes durable only once there is space, or when the segment is removed.
+
+        It must never raise DiskFullError: the caller would take the values for still stored."""
         self._check_owned()
         places = [one for one in map(self._locations.pop, keys) if one]
         for place in places:
             self._release(place)
         touched = [self._segments[number] for number in sorted({one[0] for one in places})]
-        self._unreadable.difference_update(one.number for one in touched)
         self._save_deletions()
-        self._remove([one for one in touched if not one.live_bytes and one.is_intact])
+        with suppress(DiskFullError):  # `maintain` tries again
+            self._remove([one for one in touched if not one.live_bytes and one.is_intact])
 
     def keys(self) -> Iterator[bytes]:
         """See `ValueStore.keys`."""
@@ -143,7 +146,8 @@ class SegmentStore:
         self._check_owned()
         unwiped, self._unwiped = self._unwiped, None
         if unwiped is None:
-            unwiped = [one.number for one in self._segments.values() if one.waste_bytes]
+            segments = self._segments.values()
+            unwiped = [one.number for one in segments if one.waste_bytes or one.has_remains]
         unwiped = [number for number in unwiped if number in self._segments]
         if not unwiped:
             return False
@@ -225,6 +229,7 @@ class SegmentStore:
         number, offset, length = place
         self._segments[number].live_bytes -= length + ENTRY_BYTES
         self._deletions.add(number, offset)
+        self._unreadable.discard(number)  # this may have been the unreadable record
 
     def _save_deletions(self) -> None:
         if not self._deletions.is_saved:
@@ -308,7 +313,7 @@ class SegmentStore:
             if self._evacuating and segment is self._evacuating[0]:
                 self._evacuating = None
             self._readers.close(segment.values_path)
-            segment.remove(urgently=self._reserve.is_short)
+            self._reserve.run(partial(self._remove_files, segment), 0)
         if file_exists(self._fs, self._directory):
             sync_directory(self._fs, self._directory)
         for segment in segments:
@@ -317,6 +322,10 @@ class SegmentStore:
             self._unreadable.discard(segment.number)
         self._measure()
         self._refill_reserve()
+
+    def _remove_files(self, segment: Segment) -> None:
+        """On a copy-on-write file system, such as ZFS, even this can need space."""
+        segment.remove(urgently=self._reserve.is_short)
 
     def _refill_reserve(self) -> None:
         live_bytes = self.size_bytes - self.reusable_bytes

@@ -14,7 +14,7 @@ from coord.storage.values.errors import StoreReplacedError
 from coord.storage.values.segments.reading import Readers
 from coord.storage.values.segments.segment import ENTRY_BYTES
 from coord.storage.values.segments.store import SegmentStore
-from coord.storage.wal import DiskFullError, OsFileSystem
+from coord.storage.wal import DiskFullError, OsFileSystem, SyncFailedError
 from tests.support.segment_trials import PATH, settle, values
 
 VALUES = values(range(200), 1_000)
@@ -249,6 +249,38 @@ def test_a_read_error_loses_nothing_and_stops_no_other_collection(
         with pytest.raises(OSError, match="I/O error"):
             store.rewrite()
     assert store.read(KEYS[:1]) == [VALUES[KEYS[0]]]
+    store.write({KEYS[0]: VALUES[KEYS[0]]})  # the repair
+    settle(store)
+    assert f"{FIRST}.values" not in disk.paths()
+
+
+def test_a_segment_whose_name_may_not_be_durable_is_not_used() -> None:
+    disk = Disk()
+    disk.mkdir(PATH)
+    store = opened(disk)
+    disk.fault = lambda call, _: OSError(errno.EIO, "I/O error") if call == "fsync_dir" else None
+    with pytest.raises(SyncFailedError):
+        store.write(VALUES)
+    disk.fault = None
+    opened(disk).write(VALUES)
+    disk.crash(Random(0))
+    assert opened(disk).read(KEYS) == list(VALUES.values())
+
+
+def test_a_lack_of_descriptors_loses_nothing(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    store = opened(disk)
+    store.delete(KEYS[2:38])
+    store.close()
+    with monkeypatch.context() as patch:
+        patch.setattr(disk, "open_read", refuse)
+        patch.setattr(disk, "open_append", refuse)
+        settle(store)
+        with pytest.raises(SyncFailedError, match="LimitNOFILE"):
+            store.write(values(range(500, 501)))
+    assert opened(disk).read(KEYS[:2] + KEYS[38:]) == [VALUES[key] for key in KEYS[:2] + KEYS[38:]]
 
 
 def test_a_store_that_is_deleted_in_use_stays_readable(real: SegmentStore, tmp_path: Path) -> None:
@@ -267,3 +299,18 @@ def test_few_files_stay_open(real: SegmentStore, monkeypatch: pytest.MonkeyPatch
     real.close()
     assert real.read(KEYS) == list(VALUES.values())
     assert len(real._readers._files) == 2
+
+
+@pytest.mark.parametrize("suffix", ["keys", "values"])
+@pytest.mark.parametrize("content", [b"", b"torn", bytes(4_096)], ids=len)
+def test_a_store_whose_only_segment_is_empty_or_zeroed_accepts_writes(
+    suffix: str, content: bytes
+) -> None:
+    disk = Disk()
+    opened(disk).write({KEYS[0]: VALUES[KEYS[0]]})
+    disk.put(f"{FIRST}.{suffix}", content)
+    store = opened(disk)
+    assert store.read(KEYS[:1]) == [None]
+    settle(store)
+    store.write(VALUES)
+    assert opened(disk).read(KEYS) == list(VALUES.values())
