@@ -31,9 +31,9 @@ async def hold_a_task(cluster: LocalCluster) -> None:
         assert await client.tasks.claim(["q"], lease_ttl_ms=600_000)
 
 
-async def check_restored(cluster: LocalCluster) -> None:
+async def check_restored(cluster: LocalCluster, level: int) -> None:
     async with client_of(cluster) as client:
-        assert (await client.cluster.level()).level == RESTORE_LEVEL
+        assert (await client.cluster.level()).level == level
         assert await client.cluster.resume()
         (task,) = await client.tasks.claim(["q"])
         assert (task.payload, task.attempt) == (b"payload" * 500, 1)
@@ -74,6 +74,6 @@ def test_old_credentials_work_and_an_old_node_is_kept_out(
         restore(second)
         restore(left)
         mixed.start_all(NEW)
-        asyncio.run(check_restored(cluster))
+        asyncio.run(check_restored(cluster, max(old.level, RESTORE_LEVEL)))
     finally:
         cluster.down(grace_ms=0)
