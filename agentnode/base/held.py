@@ -21,6 +21,7 @@ from coord.common import clock
 from coord.common.records import dataclass
 
 if TYPE_CHECKING:
+    from coord.client.transport.preconditions import Unchanged
     from coord.common.tracing.spans import Span
 
 _MAX_MARGIN_S = 1.0
@@ -75,8 +76,8 @@ class HeldTask:
     # Learns of renewals that the event loop was too busy to read. Any thread may call it.
     catch_up: Callable[[], None] | None = None
     span: Span | None = None  # of the attempt, if this process traces
-    # Whether a signal has reached the attempt's subprocesses: see `agentnode.runners.sentinels`.
-    was_signalled: Callable[[], bool] = bool
+    # Holds until a signal reaches the attempt's subprocesses: see `agentnode.runners.sentinels`.
+    unsignalled: Unchanged | None = None
     # The handler can have noticed a cancellation, so what it returns may be a reaction to that.
     sees_cancellation = False
 
@@ -139,11 +140,15 @@ class HeldTask:
             self.catch_up()
         return self.cancelled.is_set() or clock.now_s() >= self.lease_expires
 
-    def check_cut_short(self, *, noticed: bool = True) -> None:
+    def check_cut_short(self) -> None:
         """Raise TaskCancelledError if the worker's shutdown may have made a handler or a step
-        return early. `noticed` is False for a step that the cancellation has not reached."""
-        if noticed and self.sees_cancellation and self.cancel_reason is CancelReason.DRAIN:
+        return early. A step that the cancellation has not reached needs no such check."""
+        if self.sees_cancellation and self.cancel_reason is CancelReason.DRAIN:
             raise self.cancellation()
+
+    def was_signalled(self) -> bool:
+        """Return whether a signal has reached the attempt's subprocesses."""
+        return self.unsignalled is not None and self.unsignalled.is_broken()
 
     def check_signalled(self) -> None:
         """Give up the attempt and raise TaskCancelledError if a signal has reached its

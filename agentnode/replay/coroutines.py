@@ -285,17 +285,17 @@ class DurableCall:
         return value
 
     async def _run_step(self) -> Any:
-        inputs = self._run.journal.inputs
+        run, slot, inputs = self._run, self._slot, self._run.journal.inputs
         self._input = inputs.capture(self._call)
-        self._given = given_to(self._run, self._call)
-        run, slot = self._run, self._slot
+        self._given = given_to(run, self._call)
         value = unread_value(run, self._call, slot) if run.history.asides else MISMATCH
         try:
             value = await self._invoke() if value is MISMATCH else value
         except BaseException as error:
             await self._failed(error)
             raise
-        run.held.check_cut_short(noticed=self._was_cancelled)
+        if was_cancelled := self._was_cancelled:
+            run.held.check_cut_short()
         changes = self._given.changes(self._slot) if self._given else ()
         outcome, value = self._call.round_trip(value)
         if value is MISMATCH:
@@ -303,8 +303,8 @@ class DurableCall:
             return self._call.decode(outcome)  # this raises the error
         marks = run.marker.entry_marks(self._call, slot) if slot.hints or slot.is_paid else ""
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
-        item = inputs.attach(item, self._input)
-        if run.branches.alone and run.journal.is_idle and not (self._was_cancelled or changes):
+        item = item if self._input is None else inputs.attach(item, self._input)
+        if run.branches.alone and run.journal.is_idle and not (was_cancelled or changes):
             # Writing from the handler's own task saves a task and three iterations of the loop.
             try:
                 known = await run.journal.write_exclusively(item)

@@ -109,7 +109,7 @@ class ExecRunner:
         return self._types
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
-        held.was_signalled = sentinels.watch(apart=True)
+        held.unsignalled = sentinels.watch(apart=True)
         run = Run(held, services)
         return await run.finish(await self._run(run, held, services))
 

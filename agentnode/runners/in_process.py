@@ -134,7 +134,7 @@ class RegistryRunner:
         if handler is None:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
-        held.was_signalled = sentinels.watch()
+        held.unsignalled = sentinels.watch()
         outcome = await run_handler(handler, _new_run(handler, held, services))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)

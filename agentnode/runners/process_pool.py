@@ -120,7 +120,7 @@ class _Apart:
 
     async def run(self) -> Outcome | _Crash:
         """Return how the attempt ended."""
-        self.held.was_signalled = sentinels.watch(apart=True)
+        self.held.unsignalled = sentinels.watch(apart=True)
         claim = wire.claim_to_json(claim_for_subprocess(self.held))
         news = asyncio.ensure_future(self._tell_news())
         self._process.add(self)
