@@ -18,6 +18,7 @@ from agentnode.handler.workflow_commit import commit_of
 from coord.pb.workflow_pb2 import Commit, WorkflowPart
 
 _REMEDY: Final = "return a list, or Result(value, items=[...])"
+_NO_NODES: Final = Draft("children")  # shared by the attempts that add none
 
 
 class Children:
@@ -25,7 +26,7 @@ class Children:
 
     def __init__(self, place: WorkflowPart | None) -> None:
         self._place = place
-        self._draft = Draft("children")
+        self._draft = _NO_NODES
 
     @property
     def _may_spawn(self) -> bool:
@@ -51,6 +52,8 @@ class Children:
                 "only a workflow's task can add nodes to it, and not a compensation or exit "
                 "handler: submit the other task, or start a workflow"
             )
+        if self._draft is _NO_NODES:
+            self._draft = Draft("children")
         with drawing(self._draft):
             return getattr(function, "node", function)(*args, **kwargs)
 

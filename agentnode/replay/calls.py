@@ -20,12 +20,12 @@ from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
 from agentnode.errors import PermanentError, SideEffectNotDoneError
 from agentnode.replay.identities import (
-    ENCODERS,
     Fields,
     GeneratedFieldError,
     all_fields,
     generated_fields,
     given_fields,
+    hashed_text,
     unless_generated,
     without_defaults,
 )
@@ -37,6 +37,7 @@ MAX_KEY_BYTES: Final = 1_024
 CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval
 _FOLLOW_UPS: Final = ("$task:", "$workflow:", "$reply", "$board:", "$approval:")
+_UNCHANGED: Final = frozenset({str, int, bool})  # by a round trip through JSON
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
 
 
@@ -96,7 +97,7 @@ class Call(NamedTuple):
     def round_trip(self, value: object) -> tuple[bytes, Any]:
         """Return an outcome as it is stored, and as every run will see it, or `MISMATCH`."""
         kind = type(value)
-        if kind in (str, int, bool) and (self.returns is Any or self.returns is kind):
+        if kind in _UNCHANGED and (self.returns is Any or self.returns is kind):
             return encode(value, repr(self.identity), plain_json), value
         return round_trip(self, value)
 
@@ -260,7 +261,7 @@ def _identity(
         function = function.func
     name = name_of(function)[:200]
     try:
-        text = ENCODERS[fields].encode(parts + context)
+        text = hashed_text(parts + context, fields)
     except (TypeError, ValueError, RecursionError) as error:
         raise PermanentError(
             f"the arguments of {name!r} cannot identify the call ({text_of(error)}): pass only"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Container
 from types import FunctionType
 from typing import Final
@@ -34,6 +35,7 @@ from agentnode.replay.slots import Slot
 
 MAX_FUNCTION_CHARS: Final = 100
 _VALUES: Final = "ctx."  # begins the names of ctx.now, ctx.uuid and ctx.random
+_hints: Final = functools.lru_cache(1_024)(Hints)  # the calls from one line usually share theirs
 
 
 class Marker:
@@ -73,7 +75,7 @@ class Marker:
             and function.__name__ != "<lambda>"
         )
         marks = "" if is_usual else self._marks(call, origin)
-        return Hints(origin.site, origin.branch, *described, "x" if origin.cleanup else "", marks)
+        return _hints(origin.site, origin.branch, *described, "x" if origin.cleanup else "", marks)
 
     def is_checked(self, call: Call, origin: Origin) -> bool:
         """Return whether a replay must reach a call with a key. Adapters check their own

@@ -60,14 +60,18 @@ class Address(NamedTuple):
     def key(self, note: Note = Note.NONE, token: int = 0) -> str:
         """Return the key of an entry about this call. A call whose failure was dropped may fail
         again, so such notes include the fencing `token`."""
-        shown = f"{self.label} ({note})" if note else self.label
-        fields = note, str(token or ""), self.kind, "01"[self.named], _listed(self.counts)
-        return shown + HINT_MARK + ";".join(fields + self.hints[:-1]) + self.hints.marks
+        kind, named, _, counts, hints = self
+        return self.label + _after_label(note, token, kind, named, counts, hints)
 
 
-@functools.lru_cache(64)
-def _listed(counts: tuple[int, ...]) -> str:
-    return ",".join(map(str, counts))
+@functools.lru_cache(1_024)
+def _after_label(
+    note: Note, token: int, kind: Kind, named: bool, counts: tuple[int, ...], hints: Hints
+) -> str:
+    """Return the rest of a key, which the calls from one line usually share."""
+    fields = note, str(token or ""), kind, "01"[named], ",".join(map(str, counts))
+    shown = f" ({note})" if note else ""
+    return shown + HINT_MARK + ";".join(fields + hints[:-1]) + hints.marks
 
 
 def shortened(identity: str) -> str:
