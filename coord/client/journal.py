@@ -22,6 +22,7 @@ from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import item_error, journal_entry, size_of
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import StaleFencingTokenError
+from coord.client.transport.preconditions import journal_precondition
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
@@ -152,14 +153,13 @@ class Journal:
         only if the whole request fails."""
         messages, size = [], 0
         for item in items:
-            message = pb.JournalItem(
-                task_id=task.task_id,
-                fencing_token=task.fencing_token,
-                state=item.state,  # type: ignore[arg-type]
-                key=item.key,
-                repeatable=item.repeatable,
-                charges=None if item.charges is None else charges_message(item.charges),
-            )
+            message = pb.JournalItem()  # keywords take longer
+            message.task_id, message.fencing_token = task.task_id, task.fencing_token
+            message.state, message.key = item.state, item.key  # type: ignore[assignment]
+            if item.repeatable:
+                message.repeatable = item.repeatable
+            if item.charges is not None:
+                message.charges.CopyFrom(charges_message(item.charges))
             if item.input or item.duration_ms:
                 message.input, message.duration_ms = item.input, item.duration_ms
             if item.marks:
@@ -172,7 +172,7 @@ class Journal:
         if size > MAX_INLINE_BYTES:
             size = await self._upload_outcomes(messages, timeout_ms)
         deadline = self._core.deadline(timeout_ms)
-        results = list(await self._writes.ask(messages, size, deadline))
+        results = list(await self._writes.ask(messages, size, deadline, journal_precondition.get()))
         for at, (known, _) in enumerate(results):
             if known is not None and (
                 len(known.outcome) < known.outcome_bytes or is_pointer(known.outcome)

@@ -10,8 +10,10 @@ them through a `Read`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import struct
+from collections.abc import Callable, Iterator
 from hashlib import blake2b
+from itertools import starmap
 from typing import Final, TypeAlias
 
 from coord.common.checksum import crc32
@@ -24,6 +26,9 @@ VALUES_LEVEL: Final = 8
 KEY_BYTES: Final = 32
 REF_BYTES: Final = 200
 """The memory that a `Ref` takes."""
+
+PACKED_REF: Final = struct.Struct(f">{KEY_BYTES}sII")
+"""The key, the size and the CRC of a `Ref` as bytes. Snapshots store this form."""
 
 OWNERLESS: Final = "\0"
 """In place of a namespace, for records whose owner was purged and that await their removal."""
@@ -65,6 +70,29 @@ class Compressed(Ref):
     def __init__(self, key: bytes, size: int, crc: int, stored: bytes) -> None:
         super().__init__(key, size, crc)
         self.stored: Final = stored
+
+
+class Refs:
+    """Immutable references that a row lists as one item, joined in their `PACKED_REF` form. They
+    keep their values alive as single ones do, but take no work each when the row is made."""
+
+    __slots__ = ("data",)
+
+    def __init__(self, data: bytes) -> None:
+        self.data: Final = data
+
+    def unpack(self) -> Iterator[Ref]:
+        return starmap(Ref, PACKED_REF.iter_unpack(self.data))
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Refs) and self.data == other.data
+
+    def __hash__(self) -> int:
+        return hash(self.data)
+
+    def __repr__(self) -> str:
+        # State digests cover this text, so it must never change.
+        return f"Refs({self.data.hex()})"
 
 
 Value: TypeAlias = bytes | Ref
@@ -132,8 +160,9 @@ class References:
         self.count = 0
         self.size = 0  # the sum of their sizes
         self._by_namespace: dict[str, tuple[int, int]] = {}
-        self._new: dict[Ref, bytes] = {}  # plain bytes of the current batch
-        self._compressed: dict[Ref, bytes] = {}  # stored forms of the current batch
+        # Of the current batch, by key.
+        self._new: dict[bytes, tuple[Ref, bytes]] = {}  # plain bytes
+        self._compressed: dict[bytes, NewValue] = {}
 
     @property
     def saved_bytes(self) -> int:
@@ -152,17 +181,17 @@ class References:
             if len(value) < self.min_bytes:
                 return value
             plain, value = value, ref_of(value)
-            self._new[value] = plain
+            self._new[value.key] = value, plain
         elif isinstance(value, Compressed):
             stored, value = value.stored, Ref(value.key, value.size, value.crc)
-            self._compressed[value] = stored
+            self._compressed[value.key] = NewValue(value, stored)
         self.add(namespace, 1, value.size)
         return value
 
     def move_to_disk(self, namespace: str, plain: bytes) -> Ref:
         """Do the same as `hold`, but return a reference however small the value is."""
         ref = ref_of(plain)
-        self._new[ref] = plain
+        self._new[ref.key] = ref, plain
         self.add(namespace, 1, ref.size)
         return ref
 
@@ -197,25 +226,29 @@ class References:
     def at_hand(self, value: Value) -> bytes | None:
         """Return the plain bytes of a value if it is inline, or if the current batch has passed
         them to `hold`. The answer is the same on every node."""
-        return self._new.get(value) if isinstance(value, Ref) else value
+        if not isinstance(value, Ref):
+            return value
+        new = self._new.get(value.key)
+        return None if new is None else new[1]
 
     def take_new(self) -> list[NewValue]:
         """End a batch, and return the values that it has added."""
         if not self._new and not self._compressed:
             return []
-        stored = {ref: PLAIN + plain for ref, plain in self._new.items()} | self._compressed
+        new = {key: NewValue(ref, PLAIN + plain) for key, (ref, plain) in self._new.items()}
+        new.update(self._compressed)
         self._new, self._compressed = {}, {}
-        return [NewValue(ref, form) for ref, form in stored.items()]
+        return list(new.values())
 
     def add(self, namespace: str, count: int, size: int) -> None:
         """Count references whose sizes add up to `size`. Negative numbers drop them."""
         self.count += count
         self.size += size
-        had_count, had_size = self.of_namespace(namespace)
-        invariant(had_count + count >= 0, "a dropped reference was held", namespace)
-        if had_count + count:
+        had_count, had_size = self._by_namespace.get(namespace, (0, 0))
+        if had_count + count > 0:
             self._by_namespace[namespace] = (had_count + count, had_size + size)
         else:
+            invariant(had_count + count == 0, "a dropped reference was held", namespace)
             self._by_namespace.pop(namespace, None)
 
 
