@@ -92,7 +92,10 @@ new level. The level never goes down.
               a failed task can be retried from a step;
               model requests are billed, rejected or unknown, and every charge is booked;
               hourly totals of costs, with their labels and their erasure;
-              the run history stores repeated text as chunks, and evicts by consumer
+              the run history stores repeated text as chunks, and evicts by consumer;
+              tasks own prefixes of keys and blobs, and record when their purged children last ran;
+              sealed journals have opaque rows, and completed ones are sealed up to 512 entries;
+              nodes store values in segments
 
 Levels up to 9 are released, so their rules must not change.
 
