@@ -20,12 +20,12 @@ from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
 from agentnode.errors import PermanentError, SideEffectNotDoneError
 from agentnode.replay.identities import (
+    ENCODERS,
     Fields,
     GeneratedFieldError,
     all_fields,
     generated_fields,
     given_fields,
-    hashed_text,
     unless_generated,
     without_defaults,
 )
@@ -261,7 +261,7 @@ def _identity(
         function = function.func
     name = name_of(function)[:200]
     try:
-        text = hashed_text(parts + context, fields)
+        text = ENCODERS[fields].encode(parts + context)
     except (TypeError, ValueError, RecursionError) as error:
         raise PermanentError(
             f"the arguments of {name!r} cannot identify the call ({text_of(error)}): pass only"

@@ -8,7 +8,6 @@ import base64
 import dataclasses
 import functools
 import json
-from _json import encode_basestring_ascii, make_encoder
 from collections.abc import Callable, Iterator, Mapping
 from datetime import date, time
 from typing import Any, Final
@@ -113,16 +112,10 @@ def _plain(fields: Fields, value: object) -> object:
     return pydantic_core.to_jsonable_python(value)
 
 
-_STAND_INS: Final[Mapping[Fields, Callable[[object], object]]] = {
-    fields: functools.partial(_plain, fields)
+ENCODERS: Final[Mapping[Fields, json.JSONEncoder]] = {
+    fields: json.JSONEncoder(
+        sort_keys=True, default=functools.partial(_plain, fields), separators=(",", ":")
+    )
     for fields in (all_fields, without_defaults, given_fields, unless_generated)
 }
-
-
-def hashed_text(values: object, fields: Fields) -> str:
-    """Return the text that is hashed: compact JSON with sorted keys. For short arguments,
-    `json.dumps` takes longer to set up this encoder than to run it."""
-    write = make_encoder(
-        {}, _STAND_INS[fields], encode_basestring_ascii, None, ":", ",", True, False, True
-    )
-    return "".join(write(values, 0))
+"""They write the text that is hashed."""

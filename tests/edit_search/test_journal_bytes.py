@@ -1,23 +1,16 @@
-"""The worker's shortcuts for identities and keys write the same journals as their definitions."""
+"""The worker's shortcuts for hints and keys write the same journals as their definitions."""
 
-import functools
-import json
 import re
 
 import pytest
 
-from agentnode.replay import calls, identities, marking
+from agentnode.replay import marking
 from agentnode.replay.hints import Hints
 from agentnode.replay.slots import Address, Note
 from coord.client.journal import Journal
 from coord.client.journal_types import HINT_MARK
 from tests.edit_search.search import Search, programs
 from tests.edit_search.source import remove_files
-
-
-def defined_text(values, fields):
-    default = functools.partial(identities._plain, fields)
-    return json.dumps(values, sort_keys=True, default=default, separators=(",", ":"))
 
 
 def defined_key(address, note=Note.NONE, token=0):
@@ -46,27 +39,7 @@ async def writes_of_the_corpus():
 async def test_the_corpus_records_the_same_bytes_without_the_shortcuts(monkeypatch, request):
     request.addfinalizer(remove_files)
     actual = await writes_of_the_corpus()
-    monkeypatch.setattr(calls, "hashed_text", defined_text)
     monkeypatch.setattr(Address, "key", defined_key)
     monkeypatch.setattr(marking, "_hints", Hints)
     assert len(actual) > 50
     assert actual == await writes_of_the_corpus()
-
-
-@pytest.mark.parametrize(
-    "value",
-    [
-        *('é\0"\\\U0001f600\ud800', 2**70, -0.0, 1e22, float("nan"), float("-inf"), True, None),
-        *(b"\xff", {3, 1}, ({"b": [], "a": {2: ()}},), Note.FAILED),
-    ],
-    ids=ascii,
-)
-def test_arguments_are_hashed_as_compact_json(value):
-    fields = identities.all_fields
-    assert identities.hashed_text([value], fields) == defined_text([value], fields)
-
-
-def test_an_argument_that_contains_itself_is_refused():
-    (loop := []).append(loop)
-    with pytest.raises(ValueError, match="Circular"):
-        identities.hashed_text(loop, identities.all_fields)
