@@ -83,7 +83,7 @@ class Deployment:
             payload_bytes=OUTCOME_BYTES,
             model_call_s=self.bench.timing.model_call_s,
             rate=self.rate,
-            warmup_s=self.run_s,
+            warmup_s=2 * self.run_s,  # the runs that met cold workers end before the first window
             duration_s=count * window_s,
             window_s=window_s,
         )
@@ -93,7 +93,7 @@ class Deployment:
         log = self.bench.directory / f"client-{job.name}.log"
         with client(CLIENT, log, self.system.client_environment()) as caller:
             caller.send(job.to_json())
-            caller.expect("phase", self.run_s + _LATE_REPORT_S)
+            caller.expect("phase", job.warmup_s + _LATE_REPORT_S)
             yield self._measure(caller, count, window_s)
             caller.kill()  # it would finish its windows first
 
