@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from chaos.nemeses.agents import AgentKill, AgentZombie
+from chaos.nemeses.agents import AgentKill, AgentPartition, AgentZombie
 from chaos.nemeses.base import Nemesis
 from chaos.nemeses.clocks import MonotonicDrift, MonotonicJump, WallDrift, WallJump
 from chaos.nemeses.disks import Damage, FailingSyncs, FullDisk, PowerCut, SlowDisk, TornWrite
@@ -62,5 +62,6 @@ NEMESES: dict[str, type[Nemesis]] = {
         MonotonicDrift,
         AgentKill,
         AgentZombie,
+        AgentPartition,
     )
 }

@@ -1,7 +1,7 @@
 """Faults of agents: real worker processes that crash while they hold tasks, or that wake up after
 their leases have expired and continue as if nothing had happened.
 
-These faults need a workload with agents.
+These faults hit the user's workers if the run has any, and otherwise need a workload with agents.
 """
 
 from __future__ import annotations
@@ -9,8 +9,13 @@ from __future__ import annotations
 from typing import ClassVar
 
 from chaos.nemeses.base import Nemesis, names
+from chaos.testbed.agents import Agents
+from chaos.testbed.cluster import to_the_end
+from chaos.testbed.network import WORKER_LINKS
+from chaos.testbed.workers import Workers
 
 AGENTS = "agents"
+WORKERS = "--worker"
 
 
 class _Agents(Nemesis):
@@ -18,14 +23,18 @@ class _Agents(Nemesis):
     often: ClassVar[tuple[str, ...]] = ("one", "one", "all")
     needs: ClassVar[frozenset[str]] = frozenset({AGENTS})
 
+    @property
+    def fleet(self) -> Agents | Workers:
+        return self.cluster.workers if self.cluster.workers.names else self.cluster.agents
+
     def pick(self) -> list[str]:
-        every = self.cluster.agents.names
+        every = self.fleet.names
         chosen = self.rng.choice(every)
         self.victims = []  # no node is a victim
         return [chosen] if self.variant == "one" else every
 
     async def end(self) -> None:
-        self.cluster.agents.heal()
+        self.fleet.heal()
 
 
 class AgentKill(_Agents):
@@ -37,7 +46,7 @@ class AgentKill(_Agents):
 
     async def begin(self) -> str:
         agents = self.pick()
-        await self.cluster.agents.kill(*agents)
+        await to_the_end(self.fleet.kill(*agents))  # or `end` would not find them down
         return f"SIGKILL to {names(agents)}"
 
 
@@ -50,5 +59,22 @@ class AgentZombie(_Agents):
 
     async def begin(self) -> str:
         agents = self.pick()
-        self.cluster.agents.pause(*agents)
+        if isinstance(self.fleet, Workers):  # the length of their leases is unknown
+            await self.fleet.pause(*agents)
+            return f"SIGSTOP to {names(agents)}"
+        self.fleet.pause(*agents)
         return f"SIGSTOP to {names(agents)}, for longer than their leases"
+
+
+class AgentPartition(_Agents):
+    """Cut the user's workers off from all nodes. Their handlers keep running, and still reach
+    everything else."""
+
+    name: ClassVar[str] = "agent-partition"
+    needs: ClassVar[frozenset[str]] = frozenset({AGENTS, WORKERS, WORKER_LINKS})
+    hold_s: ClassVar[tuple[float, float]] = AgentZombie.hold_s
+
+    async def begin(self) -> str:
+        workers = self.pick()
+        self.cluster.workers.cut(*workers)
+        return f"{names(workers)} | all nodes"

@@ -7,12 +7,13 @@ Clients reach every node unless the variant says otherwise.
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from chaos.nemeses.base import TARGETS, Nemesis, names, pick
 from chaos.testbed.proxy import CUT, HALF_OPEN, Mode
-from chaos.testbed.socket_owner import CLIENTS, SOCK_DIAG
+from chaos.testbed.socket_owner import SOCK_DIAG
 
 Cut = tuple[str, str]
 
@@ -104,7 +105,7 @@ class Partition(Nemesis):
                 return _ring(nodes), f"ring {'-'.join(nodes)}"
             case "clients":
                 (leader,) = await pick(self.cluster, "leader", rng)
-                return both_ways([CLIENTS], [leader]), f"clients | {leader}"
+                return both_ways(self.cluster.clients, [leader]), f"clients | {leader}"
             case other:
                 raise ValueError(f"no partition {other!r}")
 
@@ -136,7 +137,7 @@ class _Slow(Nemesis):
 
     async def _worsen(self, **changes: float) -> list[str]:
         victims = await pick(self.cluster, self.variant, self.rng)
-        everybody = [*self.cluster.node_ids, CLIENTS]
+        everybody = [*self.cluster.node_ids, *self.cluster.clients]
         self._changed, self._fields = both_ways(victims, everybody), tuple(changes)
         for source, target in self._changed:
             self.cluster.links.update(source, target, **changes)
@@ -225,8 +226,8 @@ class HalfOpen(Nemesis):
         loop = asyncio.get_running_loop()
         until = loop.time() + seconds
         while loop.time() < until:
-            for node in self.cluster.node_ids:
-                self.cluster.links.between(CLIENTS, node).half_open()
+            for client, node in itertools.product(self.cluster.clients, self.cluster.node_ids):
+                self.cluster.links.between(client, node).half_open()
             await asyncio.sleep(min(self.rng.uniform(*self.PAUSE_S), until - loop.time()))
 
     async def end(self) -> None:

@@ -13,16 +13,19 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from chaos.testbed.agents import Agents
+from chaos.testbed.commands import last_lines, with_last_line
 from chaos.testbed.hardware import Hardware
 from chaos.testbed.netns import NamespaceNetwork
-from chaos.testbed.network import Network, ProxyNetwork
+from chaos.testbed.network import WORKER_LINKS, Network, ProxyNetwork
 from chaos.testbed.proxy import Links
+from chaos.testbed.socket_owner import CLIENTS
+from chaos.testbed.workers import Workers
 from coord.client import Client, CoordError
 from coord.localcluster import launch, probe
 from coord.localcluster.leash import Leash
@@ -45,6 +48,7 @@ NETWORKS: dict[str, type[Network]] = {
 READY_TIMEOUT_S = 60.0
 STOP_GRACE_MS = 10_000
 PAUSE_WITHIN_S = 5.0
+REGISTER_WITHIN_S = 5.0
 
 
 class ClusterError(Exception):
@@ -96,6 +100,7 @@ class ClusterUnderTest:
         self._expected: set[str] = set()  # nodes that should be running
         self._leash: Leash | None = None
         self.agents = Agents(directory, self._hold)
+        self.workers = Workers(directory, self.network)
         self._secured = SecuredCluster(directory) if secure else None
         self._access = OPEN
 
@@ -105,6 +110,11 @@ class ClusterUnderTest:
     def links(self) -> Links:
         """The links between nodes, and between clients and nodes."""
         return self.network.links
+
+    @property
+    def clients(self) -> list[str]:
+        """The names of the links' ends that are not nodes: the workers, and all other clients."""
+        return [CLIENTS, *(() if WORKER_LINKS in self.network.lacks() else self.workers.names)]
 
     @property
     def endpoints(self) -> str:
@@ -175,11 +185,12 @@ class ClusterUnderTest:
         """Set up the network, start every node and wait for a leader. Raises ClusterError or
         NetworkError on failure."""
         self._leash = Leash(self.directory, self.network.remover())
-        await self.network.open(lambda: {n: one.pid for n, one in self._processes.items()})
+        await self.network.open(self._callers)
         if self._secured is not None:
             self._secured.prepare(ClusterState(self._cluster_id, self.network.members()))
             self._access = Access(self._secured.credentials_file)
             self.agents.credentials_file = self._secured.credentials_file
+            self.workers.credentials_file = self._secured.credentials_file
         for node_id in self.node_ids:
             await self.start(node_id)
         deadline = time.monotonic() + READY_TIMEOUT_S
@@ -208,9 +219,36 @@ class ClusterUnderTest:
                     )
                 await asyncio.sleep(0.2)
 
+    async def until_workers_connect(self) -> None:
+        """Wait until the user's workers are ready for tasks. Raises ClusterError if one exits or
+        does not connect.
+
+        A worker that only calls `Claim` never appears in the list of workers, so the wait for that
+        list is short.
+        """
+        names = self.workers.names
+        has_links = WORKER_LINKS not in self.network.lacks()
+        deadline, all_connected_at = time.monotonic() + READY_TIMEOUT_S, None
+        async with self.client("workers", use_session=False) as client:
+            while True:
+                for end in self.workers.unexpected_exits():
+                    what = f"exited with code {end.code} while starting"
+                    raise self._worker_error(end.name, what)
+                listed, now = len(await _workers(client)), time.monotonic()
+                silent = [name for name in names if not self.workers.has_connected(name)]
+                if not silent or (listed and not has_links):
+                    all_connected_at = all_connected_at or now
+                    if listed >= len(names) or now > all_connected_at + REGISTER_WITHIN_S:
+                        return
+                elif now > deadline:
+                    what = f"did not connect to COORD_ENDPOINTS within {READY_TIMEOUT_S:.0f} s"
+                    raise self._worker_error(silent[0], what)
+                await asyncio.sleep(0.2)
+
     async def down(self) -> None:
         """Stop every process and close every port. Calling this again has no effect."""
         self._expected.clear()
+        await self.workers.down()
         await self.agents.down()
         records, self._processes = list(self._processes.values()), {}
         await _surely(terminate, records, STOP_GRACE_MS)
@@ -220,12 +258,12 @@ class ClusterUnderTest:
             await _surely(leash.let_go)
 
     def keep_logs(self, directory: Path) -> None:
-        """Copy every node's log to `directory`, named after the node."""
+        """Copy the log of every node, worker and command to `directory`."""
         directory.mkdir(parents=True, exist_ok=True)
         for node_id in self.node_ids:
             if self.log_path(node_id).exists():
                 shutil.copyfile(self.log_path(node_id), directory / f"{node_id}.log")
-        for log in self.directory.glob("agent-*.log"):
+        for log in self.directory.glob("*.log"):
             shutil.copyfile(log, directory / log.name)
 
     # Single nodes
@@ -292,6 +330,7 @@ class ClusterUnderTest:
         self.resume(*self.node_ids)
         await self.hardware.heal()
         self.agents.heal()
+        self.workers.heal()
         for node_id in self.node_ids:
             await self.start(node_id)
 
@@ -320,6 +359,18 @@ class ClusterUnderTest:
             self.unexpected_ends.append(UnexpectedEnd(node_id, now_ns, last_words(text)))
 
     # Internals
+
+    def _callers(self) -> Iterator[tuple[str, int]]:
+        """Yield the processes that may have opened a connection. The workers come last, because
+        finding their processes takes milliseconds."""
+        yield from ((node_id, record.pid) for node_id, record in self._processes.items())
+        if self.workers.names:
+            yield CLIENTS, os.getpid()
+            yield from self.workers.processes()
+
+    def _worker_error(self, name: str, what: str) -> ClusterError:
+        message = f"{name} ({self.workers.command(name)}) {what}"
+        return ClusterError(with_last_line(message, last_lines(self.workers.log_path(name))))
 
     def _security_of(self, node_id: str, host: str) -> dict[str, launch.Setting]:
         if self._secured is not None:
@@ -363,9 +414,9 @@ async def _surely(function: Callable[..., None], *arguments: object) -> None:
     await to_the_end(asyncio.to_thread(function, *arguments))
 
 
-async def _workers(client: Client) -> set[str]:
+async def _workers(client: Client) -> list[str]:
     """Return the names of all workers that the cluster knows; none while nobody answers."""
     try:
-        return {worker.name for worker in await client.workers.list()}
+        return [worker.name for worker in await client.workers.list()]
     except CoordError:
-        return set()
+        return []

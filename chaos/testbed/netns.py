@@ -29,7 +29,7 @@ from typing import ClassVar, Literal
 
 from chaos.testbed import netem
 from chaos.testbed.netem import NetworkEmulator
-from chaos.testbed.network import Network, NetworkError, Pids
+from chaos.testbed.network import WORKER_LINKS, Network, NetworkError, Pids
 from chaos.testbed.proxy import HALF_OPEN, Condition, Link, Links, Mode
 from chaos.testbed.socket_owner import CLIENTS
 from coord.localcluster.state import NodeLayout
@@ -57,8 +57,10 @@ class NamespaceNetwork(Network):
     @classmethod
     def lacks(cls) -> frozenset[str]:
         """Return "delay" and "loss" if this machine has neither netem nor a TAP device to emulate
-        them. It always lacks `HALF_OPEN`."""
-        return frozenset({HALF_OPEN} if _holds_packets() else {HALF_OPEN, "delay", "loss"})
+        them. It always lacks `HALF_OPEN` and `WORKER_LINKS`."""
+        return frozenset(
+            {HALF_OPEN, WORKER_LINKS, *(() if _holds_packets() else ("delay", "loss"))}
+        )
 
     def __init__(self, node_ids: Sequence[str], seed: int) -> None:
         super().__init__(node_ids, seed)

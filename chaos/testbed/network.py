@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import ClassVar
 
 from chaos.testbed.proxy import Door, Links, Namer
@@ -19,7 +19,8 @@ from coord.localcluster import free_base_port
 from coord.localcluster.state import NodeLayout
 
 PEER_OFFSET = 100
-Pids = Callable[[], Mapping[str, int]]
+WORKER_LINKS = "links for each worker (--network proxy on Linux)"  # a capability of networks
+Pids = Callable[[], Iterable[tuple[str, int]]]
 
 
 class NetworkError(Exception):
@@ -43,13 +44,14 @@ class Network(ABC):
 
     @classmethod
     def lacks(cls) -> frozenset[str]:
-        """Return which of "delay", "loss", `HALF_OPEN` and `SOCK_DIAG` the network lacks here."""
+        """Return which of "delay", "loss", `HALF_OPEN`, `SOCK_DIAG` and `WORKER_LINKS` the network
+        lacks here."""
         return frozenset()
 
     @abstractmethod
     async def open(self, pids: Pids) -> None:
-        """Set up the network. `pids` is a function that returns the nodes' current process IDs.
-        Raises NetworkError on failure."""
+        """Set up the network. `pids` is a function that returns the name and ID of each process
+        that has links of its own. Raises NetworkError on failure."""
 
     @abstractmethod
     async def close(self) -> None:
@@ -104,7 +106,7 @@ class ProxyNetwork(Network):
 
     @classmethod
     def lacks(cls) -> frozenset[str]:
-        return frozenset() if hasattr(socket, "AF_NETLINK") else frozenset({SOCK_DIAG})
+        return frozenset(() if hasattr(socket, "AF_NETLINK") else (SOCK_DIAG, WORKER_LINKS))
 
     async def open(self, pids: Pids) -> None:
         def caller(port: int, door_port: int) -> str:

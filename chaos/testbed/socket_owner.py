@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable
 
 CLIENTS = "clients"
 SOCK_DIAG = "sock_diag (Linux)"  # the capability of telling the callers of a node apart
@@ -28,13 +28,13 @@ INODE_OFFSET = HEADER.size + 4 + 48 + 4 * 4  # inet_diag_msg.idiag_inode
 LOOPBACK = socket.inet_aton("127.0.0.1")
 
 
-def owner_of(port: int, door_port: int, pids: Mapping[str, int]) -> str:
+def owner_of(port: int, door_port: int, pids: Iterable[tuple[str, int]]) -> str:
     """Return the name of the process that connected from loopback `port` to `door_port`, or
-    `CLIENTS` if it is none of them."""
+    `CLIENTS` if it is none of `pids`, which are pairs of a name and a process ID."""
     inode = _inode(port, door_port)
     if inode:
         wanted = f"socket:[{inode}]"
-        for name, pid in pids.items():
+        for name, pid in pids:
             if _has_open(pid, wanted):
                 return name
     return CLIENTS

@@ -193,9 +193,9 @@ async def test_the_owner_of_a_connection_is_found() -> None:
     door_port = server.sockets[0].getsockname()[1]
     _, writer = await asyncio.open_connection("127.0.0.1", door_port)
     port = writer.get_extra_info("sockname")[1]
-    assert owner_of(port, door_port, {"other": 1, "this": os.getpid()}) == "this"
-    assert owner_of(port, door_port, {"other": 1}) == CLIENTS
-    assert owner_of(1, 2, {"this": os.getpid()}) == CLIENTS
+    assert owner_of(port, door_port, [("other", 1), ("this", os.getpid())]) == "this"
+    assert owner_of(port, door_port, [("other", 1)]) == CLIENTS
+    assert owner_of(1, 2, [("this", os.getpid())]) == CLIENTS
     writer.close()
     await writer.wait_closed()
     server.close()
