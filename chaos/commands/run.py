@@ -1,4 +1,4 @@
-"""`chaos run`: test a cluster of real node processes under load and faults."""
+"""`chaos run`: test a cluster, and optionally the user's workers, under load and faults."""
 
 from __future__ import annotations
 
@@ -7,28 +7,34 @@ import json
 import random
 import shlex
 import signal
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
+from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
 import typer
 from rich.console import Console
 
+from chaos.commands import targets
 from chaos.commands.failing import fail
 from chaos.histories.verdicts import EXIT_CODE
 from chaos.nemeses import NEMESES
-from chaos.nemeses.agents import AGENTS
+from chaos.nemeses.agents import AGENTS, WORKERS
 from chaos.report.html import write_report
 from chaos.report.png import write_pngs
 from chaos.run import judge, screen
-from chaos.run.runner import Run, RunOptions, RunRecord
+from chaos.run.application import ApplicationOptions
+from chaos.run.deployed import DeployedRun, new_namespace, status_of
+from chaos.run.runner import CHECK_S, USER_DRAIN_S, Run, RunOptions, RunRecord
 from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS, ClusterError
 from chaos.testbed.hardware import HardwareError
 from chaos.testbed.network import NetworkError
 from chaos.workloads import WORKLOADS
 from chaos.workloads.base import WorkloadOptions
+from coord.client import ClusterStatus
+from coord.common.terminal.entry import complain
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole
 from coord.common.terminal.text import os_reason
@@ -37,22 +43,33 @@ from coord.localcluster.launch import Setting
 MAX_SEED = 2**31
 
 
+class Format(StrEnum):
+    TABLE = "table"
+    JSON = "json"
+
+
 def register(app: typer.Typer) -> None:
     app.command("run", cls=PlainCommand)(run)
 
 
 def run(
+    ctx: typer.Context,
     nodes: Annotated[int, whole("--nodes", low=1, high=7, help="Number of nodes.")] = 3,
     workload: Annotated[
         str,
-        typer.Option(metavar="NAME,...", help=f"Workloads to run: {', '.join(WORKLOADS)}; or all."),
+        typer.Option(
+            metavar="NAME,...",
+            help=f"Workloads to run: {', '.join(WORKLOADS)}; or all. "
+            f"The default is none with --worker, and {targets.CLUSTER_WORKLOADS} with --cluster.",
+        ),
     ] = "register",
     nemesis: Annotated[
         str,
         typer.Option(
             metavar="NAME,...",
             help=f"Faults to inject: {', '.join(NEMESES)}; or all, or none. Separate alternatives "
-            "with ',', concurrent faults with '+', and a variant with ':' (kill:leader).",
+            "with ',', concurrent faults with '+', and a variant with ':' (kill:leader). "
+            f"With --worker, the default is {targets.WORKER_NEMESES}.",
         ),
     ] = "kill",
     network: Annotated[
@@ -130,37 +147,122 @@ def run(
             help='Time limit for each checker, after which its verdict is "unknown".',
         ),
     ] = 60.0,
+    hold: Annotated[
+        str,
+        typer.Option(
+            metavar="MIN:MAX", help="Seconds that each fault lasts.", show_default="by fault"
+        ),
+    ] = "",
+    worker: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="CMD",
+            help="Shell command that runs one of your workers, in any language; repeatable. Like "
+            "--load and --check, it gets COORD_ENDPOINTS, and a shared directory in CHAOS_DIR.",
+        ),
+    ] = None,
+    replicas: Annotated[
+        int, whole("--replicas", low=1, high=20, help="Copies of each --worker.")
+    ] = 2,
+    load: Annotated[
+        str, typer.Option(metavar="CMD", help="Shell command that submits work, run once.")
+    ] = "",
+    check: Annotated[
+        str,
+        typer.Option(
+            metavar="CMD",
+            help="Shell command that checks the outcome. The run is invalid if it fails.",
+        ),
+    ] = "",
+    drain: Annotated[
+        float,
+        decimal(
+            "--drain",
+            low=1,
+            metavar="S",
+            help="Seconds after --duration in which --load, its runs and --fault-command must "
+            "finish.",
+        ),
+    ] = 60.0,
+    cluster: Annotated[
+        str,
+        typer.Option(
+            metavar="ENDPOINTS",
+            help="Test this deployed cluster, in a temporary namespace, instead of starting one.",
+        ),
+    ] = "",
+    fault_command: Annotated[
+        str,
+        typer.Option(
+            metavar="CMD",
+            help="Shell command that injects one fault into --cluster and undoes it; run "
+            "repeatedly.",
+        ),
+    ] = "",
+    yes: Annotated[
+        bool, typer.Option("--yes", "-y", help="Test --cluster without asking for confirmation.")
+    ] = False,
+    output: Annotated[
+        Format,
+        typer.Option("-o", "--output", metavar="table|json", help="Output format."),
+    ] = Format.TABLE,
 ) -> None:
-    """Run workloads and faults against a local cluster of real processes, and check the history.
+    """Run workloads or your own workers under faults, and check the outcome.
+
+    The command starts a local cluster of its own, unless you pass --cluster.
 
     Exit codes: 0 if every guarantee held, 1 if one was violated, 2 if there is no verdict."""
     seed = random.SystemRandom().randrange(MAX_SEED) if seed is None else seed
     out = out or Path("out", "chaos") / datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
+    given = targets.given_options(ctx)
+    targets.check_combination(given, ctx.params)
+    if "nemesis" not in given and (worker or cluster):
+        nemesis = "none" if cluster else targets.worker_nemeses(lacks(network, (), workers=True))
+    if "workload" not in given and cluster:
+        workload = targets.CLUSTER_WORKLOADS
+    workloads = () if worker and "workload" not in given else workload_names(workload)
+    if worker or cluster:
+        workloads = targets.without_agents(workloads, is_all=workload == "all")
     try:
         options = RunOptions(
             nodes=nodes,
-            workloads=workload_names(workload),
+            workloads=workloads,
             nemesis=nemesis,
-            specs=tuple(parse_specs(nemesis, lacks(network, workload_names(workload)))),
+            specs=tuple(parse_specs(nemesis, lacks(network, workloads, workers=bool(worker)))),
             network=network,
             duration_s=duration,
             seed=seed,
             out=out,
             workload=WorkloadOptions(clients=clients, rate=rate, timeout_ms=timeout_ms),
-            quiet_s=_range(quiet),
+            quiet_s=_range("--quiet", quiet),
             settings=_settings(setting or []),
             every_s=interval or 0.0,
             min_available=min_available,
             secure=secure,
             max_faults=faults or 0,
+            hold_s=_range("--hold", hold) if hold else None,
+            application=ApplicationOptions(tuple(worker), load, check, replicas)
+            if worker
+            else None,
+            cluster=cluster,
+            fault_command=fault_command,
+            drain_s=drain,
+            check_s=check_seconds,
         )
     except ScheduleError as error:
         fail(str(error))
-    console = Console(emoji=False)
+    console = Console(emoji=False, stderr=output is Format.JSON)
+    targets.show_notes(options)
     try:
         import uvloop  # missing on Windows
 
-        record = uvloop.run(_run(options, console))
+        if cluster:
+            namespace = new_namespace()
+            status = uvloop.run(status_of(cluster, namespace))
+            targets.confirm(options, status, namespace, yes=yes)
+            record = uvloop.run(_run_deployed(options, console, status, namespace))
+        else:
+            record = uvloop.run(_run(options, console))
     except (ClusterError, HardwareError, NetworkError) as error:
         fail(str(error))
     except OSError as error:
@@ -171,30 +273,54 @@ def run(
     (out / "results.json").write_text(json.dumps(results, indent=2) + "\n", encoding="utf-8")
     write_report(out / "report.html", record, judgement, replay)
     write_pngs(out, record)
-    screen.show_summary(console, record, judgement, replay)
+    if output is Format.JSON:
+        typer.echo(json.dumps(results, indent=2))
+    else:
+        screen.show_summary(console, record, judgement, replay)
     raise typer.Exit(EXIT_CODE[judgement.valid])
 
 
 async def _run(options: RunOptions, console: Console) -> RunRecord:
     with screen.progress(console, options) as show:
-        run_ = Run(options, show)
-        task = asyncio.ensure_future(run_.go())
-        loop = asyncio.get_running_loop()
+        return await _until_interrupted(Run(options, show), [signal.SIGINT, signal.SIGTERM])
 
-        def interrupt() -> None:
-            if run_.interrupted.is_set() or run_.phase == "starting":
-                task.cancel()  # the second signal stops the run at once, without a report
-            run_.interrupted.set()
 
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, interrupt)
+async def _run_deployed(
+    options: RunOptions, console: Console, status: ClusterStatus, namespace: str
+) -> RunRecord:
+    signals = [signal.SIGINT, signal.SIGTERM]
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+        signals.append(signal.SIGHUP)  # clean up after a lost terminal too
+    with screen.progress(console, options) as show:
+        run_ = DeployedRun(options, status, namespace, show)
         try:
-            return await task
-        except asyncio.CancelledError:
-            fail("interrupted; all processes were stopped, and the history was not checked")
+            return await _until_interrupted(run_, signals)
         finally:
-            for number in (signal.SIGINT, signal.SIGTERM):
-                loop.remove_signal_handler(number)
+            if run_.left_behind:
+                complain(
+                    f"the test's data is still in the cluster: {run_.left_behind}; delete it with "
+                    f"`coord erase --namespace {namespace} --all`"
+                )
+
+
+async def _until_interrupted(run_: Run, signals: list[signal.Signals]) -> RunRecord:
+    task = asyncio.ensure_future(run_.go())
+    loop = asyncio.get_running_loop()
+
+    def interrupt() -> None:
+        if run_.interrupted.is_set() or run_.phase == "starting":
+            task.cancel()  # the second signal stops the run at once, without a report
+        run_.interrupted.set()
+
+    for number in signals:
+        loop.add_signal_handler(number, interrupt)
+    try:
+        return await task
+    except asyncio.CancelledError:
+        fail("interrupted; all processes were stopped, and the history was not checked")
+    finally:
+        for number in signals:
+            loop.remove_signal_handler(number)
 
 
 def replay_line(options: RunOptions) -> str:
@@ -202,9 +328,9 @@ def replay_line(options: RunOptions) -> str:
     words = [
         "chaos",
         "run",
-        *("--nodes", str(options.nodes)),
-        *("--workload", ",".join(options.workloads)),
-        *("--nemesis", options.nemesis),
+        *(("--cluster", options.cluster) if options.cluster else ("--nodes", str(options.nodes))),
+        *(("--workload", ",".join(options.workloads)) if options.workloads else ()),
+        *(() if options.cluster else ("--nemesis", options.nemesis)),
         *("--duration", f"{options.duration_s:g}"),
         *("--seed", str(options.seed)),
     ]
@@ -227,7 +353,23 @@ def replay_line(options: RunOptions) -> str:
         words.append("--secure")
     for name, value in options.settings.items():
         words += ["--setting", f"{name}={_as_typed(value)}"]
-    return shlex.join(words)
+    if options.hold_s:
+        words += ["--hold", "{:g}:{:g}".format(*options.hold_s)]
+    return shlex.join([*words, *_users_options(options)])
+
+
+def _users_options(options: RunOptions) -> Iterator[str]:
+    pairs = [("--fault-command", options.fault_command)]
+    if (found := options.application) is not None:
+        pairs = [("--worker", command) for command in found.workers]
+        pairs += [("--load", found.load), ("--check", found.check)]
+        if found.replicas != ApplicationOptions(()).replicas:
+            pairs.append(("--replicas", str(found.replicas)))
+        if options.check_s != CHECK_S:
+            pairs.append(("--check-seconds", f"{options.check_s:g}"))
+    if options.drain_s != USER_DRAIN_S:
+        pairs.append(("--drain", f"{options.drain_s:g}"))
+    return (word for pair in pairs if pair[1] for word in pair)
 
 
 def _settings(pairs: list[str]) -> dict[str, Setting]:
@@ -250,9 +392,9 @@ def _as_typed(value: Setting) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def lacks(name: str, workloads: Iterable[str]) -> frozenset[str]:
+def lacks(name: str, workloads: Iterable[str], *, workers: bool = False) -> frozenset[str]:
     """Return the capabilities that a run of these workloads on this network lacks and that a
-    nemesis may need.
+    nemesis may need. `workers` means that the run has the user's workers.
 
     End the command if the network is unknown or unavailable.
     """
@@ -261,8 +403,10 @@ def lacks(name: str, workloads: Iterable[str]) -> frozenset[str]:
         fail(f"unknown network {name!r}; choose from: {', '.join(NETWORKS)}")
     if reason := network.why_not():
         fail(reason)
+    if workers:
+        return network.lacks()
     has_agents = any(WORKLOADS[one].agents for one in workloads)
-    return network.lacks() | (frozenset() if has_agents else frozenset({AGENTS}))
+    return network.lacks() | ({WORKERS} if has_agents else {WORKERS, AGENTS})
 
 
 def workload_names(text: str) -> tuple[str, ...]:
@@ -275,12 +419,12 @@ def workload_names(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def _range(text: str) -> tuple[float, float]:
+def _range(option: str, text: str) -> tuple[float, float]:
     low, _, high = text.partition(":")
     try:
         found = float(low), float(high or low)
     except ValueError:
-        fail(f"--quiet takes MIN:MAX in seconds, not {text!r}")
+        fail(f"{option} takes MIN:MAX in seconds, not {text!r}")
     if not 0 <= found[0] <= found[1]:
-        fail(f"--quiet takes MIN:MAX in seconds with MIN <= MAX, not {text!r}")
+        fail(f"{option} takes MIN:MAX in seconds with MIN <= MAX, not {text!r}")
     return found

@@ -20,9 +20,12 @@ from chaos.report.pieces import (
     table,
     words,
 )
-from chaos.report.promises import NO_MAJORITY, PROMISES, WORKLOADS
+from chaos.report.promises import NO_MAJORITY, PROMISES, USER_CHECKS, WORKLOADS
 from chaos.run.judge import Judgement
 from chaos.run.runner import RunRecord
+from chaos.run.subject import cluster_of, faults_of, work_of
+from chaos.testbed.commands import last_lines
+from coord.common.escapes import escape_line
 
 LOG_LINES = 14
 QUANTILES = (0.5, 0.9, 0.99)
@@ -30,19 +33,14 @@ QUANTILES = (0.5, 0.9, 0.99)
 
 def write_report(path: Path, record: RunRecord, judgement: Judgement, replay: str) -> None:
     """Write the report to `path`."""
-    made = list(calls(record.events))
     sections = [
         _head(record, judgement, replay),
         _anomalies(judgement),
         _verdicts(judgement),
-        section("Timeline", _ROLES, plot(lambda width: plots.timeline(record, width))),
-        section(
-            "Latency",
-            _OUTCOMES,
-            plot(lambda width: plots.latency(record, made, width)),
-            _quantiles(made),
-        ),
-        section("Throughput", _OUTCOMES, plot(lambda width: plots.throughput(record, made, width))),
+        section("Timeline", plot(lambda width: plots.timeline(record, width))),
+        _tasks(record),
+        _commands(record),
+        _calls(record),
         section(
             "Write gaps",
             words(
@@ -60,31 +58,74 @@ def write_report(path: Path, record: RunRecord, judgement: Judgement, replay: st
     path.write_text(page(title, *sections), encoding="utf-8")
 
 
+def _tasks(record: RunRecord) -> str:
+    if record.application is None:
+        return ""
+    activity = record.application.activity
+    return section("Tasks", plot(lambda width: plots.tasks(record, activity, width)))
+
+
+def _calls(record: RunRecord) -> str:
+    if not record.options.workloads:
+        return ""
+    made = list(calls(record.events))
+    latency = plot(lambda width: plots.latency(record, made, width))
+    throughput = plot(lambda width: plots.throughput(record, made, width))
+    return section("Latency", latency, _quantiles(made)) + section("Throughput", throughput)
+
+
+def _commands(record: RunRecord) -> str:
+    """Return the user's commands, each with the end of its output."""
+    commands = {"fault-command": record.options.fault_command}
+    if (found := record.application) is not None:
+        ran = {"check": found.check, "load": found.load}
+        commands = {name: one.command for name, one in ran.items() if one} | found.workers
+    parts = []
+    for name, command in commands.items():
+        if command:
+            output = "\n".join(last_lines(record.options.out / "logs" / f"{name}.log"))
+            parts.append(
+                f"<details{'' if name.startswith('worker') else ' open'}><summary>{name}: "
+                f"<code>{escape(escape_line(command))}</code></summary>"
+                f"<pre>{escape(output or 'no output')}</pre></details>"
+            )
+    note = words("The last lines of each command's output. The folder logs/ has all of it.")
+    return section("Commands", note, *parts) if parts else ""
+
+
 def _head(record: RunRecord, judgement: Judgement, replay: str) -> str:
     options = record.options
-    done = judgement.counts.values()
     seconds = (record.load_ns[1] - record.load_ns[0]) / 1e9
+    spared = {} if record.deployed else _spared(judgement)  # its faults have unknown victims
     figures = {
-        "calls": f"{sum(one['ops'] for one in done):,}",
-        "unknown outcomes": f"{sum(one['info'] for one in done):,}",
+        **_work_done(record, judgement),
         "faults": str(len(record.faults)),
         "longest write gap": milliseconds(judgement.availability.longest_ms),
         "100 ms windows with writes": f"{judgement.availability.share:.1%}",
-        **_spared(judgement),
+        **spared,
     }
     about = " · ".join(record.about.values())
     interrupted = " · interrupted" if record.interrupted else ""
-    what = (
-        f"{options.nodes} nodes · {', '.join(options.workloads)} · {options.nemesis} · "
-        f"{seconds:.0f} s · seed {options.seed}{interrupted}"
-    )
+    parts = (cluster_of(record), work_of(options), faults_of(options), f"{seconds:.0f} s")
+    what = f"{' · '.join(parts)} · seed {options.seed}{interrupted}"
     return (
         f"<header><div><h1>Chaos run</h1><div class=soft>{escape(what)}</div></div>"
         f"{badge(judgement.valid)}</header>"
-        f'<code class="replay">{escape(replay)}</code>{figure_row(figures)}'
-        f"{words(NO_MAJORITY) if judgement.under.majority_hit is not None else ''}"
+        f'<code class="replay">{escape(escape_line(replay))}</code>{figure_row(figures)}'
+        f"{words(NO_MAJORITY) if spared else ''}"
         f"{words(about) if about else ''}"
     )
+
+
+def _work_done(record: RunRecord, judgement: Judgement) -> dict[str, str]:
+    figures = {}
+    if record.application is not None and record.application.activity:
+        last = record.application.activity[-1]
+        figures = {"tasks completed": last.completed, "leases lost": last.lost_leases}
+    if done := judgement.counts.values():
+        figures["calls"] = sum(one["ops"] for one in done)
+        figures["unknown outcomes"] = sum(one["info"] for one in done)
+    return {name: f"{number:,}" for name, number in figures.items()}
 
 
 def _spared(judgement: Judgement) -> dict[str, str]:
@@ -108,7 +149,9 @@ def _anomalies(judgement: Judgement) -> str:
     for name, result in (*judgement.workloads.items(), *judgement.promises.items()):
         if not result.anomalies:
             continue
-        lines = "".join(f'<p class="mono wrong">{escape(line)}</p>' for line in result.anomalies)
+        lines = "".join(
+            f'<p class="mono wrong">{escape(escape_line(line))}</p>' for line in result.anomalies
+        )
         drawn = plots.anomaly(result.excerpt) if result.excerpt else ""
         parts.append(section(f"Anomalies: {name}", lines, drawn))
     return "".join(parts)
@@ -131,11 +174,11 @@ def _verdicts(judgement: Judgement) -> str:
     promises = table(
         ("promise", "verdict", "figures"),
         (
-            (_named(name, PROMISES), badge(result.valid, small=True), _facts(result))
-            for name, result in judgement.promises.items()
+            (_named(name, PROMISES | USER_CHECKS), badge(result.valid, small=True), _facts(result))
+            for name, result in judgement.checked.items()
         ),
     )
-    return section("Verdicts", workloads, words(_SUMS), promises)
+    return section("Verdicts", workloads + words(_SUMS) if judgement.workloads else "", promises)
 
 
 def _named(name: str, sentences: Mapping[str, str]) -> str:
@@ -191,8 +234,11 @@ def _faults(judgement: Judgement) -> str:
 
 
 def _logs(record: RunRecord) -> str:
+    if record.deployed is not None:
+        return ""
     parts = []
-    for path in sorted((record.options.out / "logs").glob("*.log")):
+    pattern = "n[0-9]*.log" if record.application else "*.log"  # `_commands` shows the others
+    for path in sorted((record.options.out / "logs").glob(pattern)):
         lines = path.read_text(encoding="utf-8", errors="replace").splitlines()
         loud = [line for line in lines if "[warning" in line or "[error" in line]
         shown = "\n".join(line[:300] for line in loud[-LOG_LINES:]) or "nothing of note"
@@ -208,31 +254,8 @@ def _logs(record: RunRecord) -> str:
     return section("Nodes' logs", ends, *parts)
 
 
-def _keys(colours: Mapping[str, str]) -> str:
-    return (
-        "<p>"
-        + "".join(
-            f'<span class="key"><i style="background:var(--{colour})"></i>{escape(name)}</span>'
-            for name, colour in colours.items()
-        )
-        + "</p>"
-    )
-
-
 _SUMS = (
     "Calls = ok + failed + unknown. Failed: certainly refused, as a commit under an old token is. "
     "Unknown: no answer came, so it may have happened; what of that did happen is among what is "
     "there in the end."
-)
-_OUTCOMES = _keys({"ok": "ok", "failed for certain": "fail", "outcome unknown": "info"})
-_ROLES = _keys(
-    {
-        "leader": "leader",
-        "follower": "follower",
-        "candidate": "candidate",
-        "paused": "paused",
-        "no answer": "silent",
-        "down": "down",
-        "fault": "fault",
-    }
 )

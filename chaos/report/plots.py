@@ -5,24 +5,41 @@ from __future__ import annotations
 import itertools
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from chaos.checkers.result import Shown
 from chaos.histories.availability import Availability
 from chaos.histories.history import Call
 from chaos.report.svg import LEFT, RIGHT, TOP, WIDTH, Plot, log_share, nice_step
 from chaos.run.runner import RunRecord
+from chaos.run.survey import Activity
+from chaos.testbed.workers import CUT_OFF
 
 BIN_S = 0.5
 MAX_DOTS = 8_000
 LOW_MS, HIGH_MS = 0.5, 20_000.0
 LANE = 22
-ROLE_KINDS = {"leader", "follower", "candidate", "down", "paused"}
+# Legends map each meaning to the CSS class of its shapes.
+NODE_STATES = {
+    **{role: f"role {role}" for role in ("leader", "follower", "candidate", "paused", "down")},
+    "no answer": "role silent",
+}
+WORKER_STATES = {
+    "running": "role running",
+    CUT_OFF: "role cut",
+    "paused": "role paused",
+    "down": "role down",
+}
+OUTCOMES = {"ok": "call ok", "failed for certain": "call fail", "outcome unknown": "gap long"}
+GAPS = {"up to 1 s": "gap", "longer": "gap long"}
+DURING_FAULT = {"during a fault": "band"}
 
 
 def span_s(record: RunRecord) -> float:
     """Return the length of time that the plots show."""
     last = record.events[-1].t if record.events else 0
+    if record.application is not None and record.application.activity:
+        last = max(last, record.application.activity[-1].at_ns)
     return max(1.0, max(last, record.load_ns[1]) / 1e9)
 
 
@@ -34,17 +51,24 @@ def bands(record: RunRecord) -> list[tuple[float, float, str]]:
 
 
 def timeline(record: RunRecord, width: int = WIDTH) -> str:
-    """Plot the faults by name, the role of every node, and the times of successful writes."""
-    nodes = sorted(record.roles[0][1]) if record.roles else []
+    """Plot the faults by name, the state of every node and worker, and the times of successful
+    writes."""
+    nodes = list(record.roles[0][1]) if record.roles else []
+    workers = record.application.workers if record.application else {}
     plot = Plot(span_s(record), TOP + LANE * (len(nodes) + 2) + 40, width)
     plot.names("what happened, by time")
     plot.bands(bands(record))
     plot.time_axis()
     _fault_lane(plot, record, TOP + 4)
     for row, node_id in enumerate(nodes, 1):
-        _role_lane(plot, record, node_id, TOP + 4 + LANE * row)
+        kinds = WORKER_STATES if node_id in workers else NODE_STATES
+        _role_lane(plot, record, node_id, TOP + 4 + LANE * row, kinds)
     _write_lane(plot, record, TOP + 4 + LANE * (len(nodes) + 1))
-    return plot.render("faults, roles of nodes, and writes over time")
+    legend = {"fault": "fault", **NODE_STATES}
+    if workers:
+        legend |= {f"worker {state}": WORKER_STATES[state] for state in ("running", CUT_OFF)}
+    legend["writes succeed"] = "writes"
+    return plot.render("faults, roles of nodes, and writes over time", legend)
 
 
 def _fault_lane(plot: Plot, record: RunRecord, y: float) -> None:
@@ -57,16 +81,17 @@ def _fault_lane(plot: Plot, record: RunRecord, y: float) -> None:
             plot.text((left + right) / 2, y + 12, short, "on-fault middle")
 
 
-def _role_lane(plot: Plot, record: RunRecord, node_id: str, y: float) -> None:
+def _role_lane(
+    plot: Plot, record: RunRecord, node_id: str, y: float, kinds: Mapping[str, str]
+) -> None:
     plot.text(LEFT - 8, y + 12, node_id, "tick end")
     samples = [(at_ns / 1e9, roles.get(node_id, "down")) for at_ns, roles in record.roles]
     end = samples[-1][0] + 0.5
     changes = [one for n, one in enumerate(samples) if n == 0 or samples[n - 1][1] != one[1]]
     for (start, role), (until, _) in itertools.pairwise([*changes, (end, "")]):
-        known = role in ROLE_KINDS
+        state = role if role in kinds else "no answer"
         left, right = plot.x(start), plot.x(until)
-        title = f"{node_id}: {role if known else 'no answer'}"
-        plot.rect(left, y, right - left, LANE - 6, f"role {role if known else 'silent'}", title)
+        plot.rect(left, y, right - left, LANE - 6, kinds[state], f"{node_id}: {state}")
 
 
 def _write_lane(plot: Plot, record: RunRecord, y: float) -> None:
@@ -113,7 +138,7 @@ def latency(record: RunRecord, made: Sequence[Call], width: int = WIDTH) -> str:
             and (outcome != "ok" or n % keep_every == 0)
         ]
         plot.dots(points, outcome)
-    return plot.render("latency of every call")
+    return plot.render("latency of every call", OUTCOMES | DURING_FAULT)
 
 
 def throughput(record: RunRecord, made: Sequence[Call], width: int = WIDTH) -> str:
@@ -140,7 +165,28 @@ def throughput(record: RunRecord, made: Sequence[Call], width: int = WIDTH) -> s
             ],
             f"curve {kind}",
         )
-    return plot.render("calls a second")
+    return plot.render("calls a second", OUTCOMES | DURING_FAULT)
+
+
+def tasks(record: RunRecord, activity: Sequence[Activity], width: int = WIDTH) -> str:
+    """Plot the number of the user's tasks that are running and unfinished."""
+    plot = Plot(span_s(record), 202, width)
+    plot.names("tasks, by time")
+    plot.bands(bands(record))
+    plot.time_axis()
+    top = max([1, *(one.unfinished for one in activity)])
+    step, height = max(1.0, nice_step(top / 4)), plot.bottom - TOP
+    for n in range(int(top / step) + 1):
+        plot.level(plot.bottom - n * step / top * height, f"{n * step:g}")
+    curves = {
+        "fail": [(one.at_ns, one.unfinished) for one in activity],
+        "running": [(one.at_ns, one.running) for one in activity],
+    }
+    for kind, counts in curves.items():
+        points = [(plot.x(at_ns / 1e9), plot.bottom - n / top * height) for at_ns, n in counts]
+        plot.line(points, f"curve {kind}")
+    legend = {"unfinished": "call fail", "held by a worker": "role running"}
+    return plot.render("tasks over time", legend | DURING_FAULT)
 
 
 def gaps(record: RunRecord, width: int = WIDTH) -> str:
@@ -164,7 +210,7 @@ def gaps(record: RunRecord, width: int = WIDTH) -> str:
         left, right = plot.x(start / 1e9), plot.x(end / 1e9)
         kind = "gap long" if ms > 1_000 else "gap"
         plot.rect(left, y(ms), max(right - left, 1.5), 3, kind, f"{ms:.0f} ms")
-    return plot.render("times without a successful write")
+    return plot.render("times without a successful write", GAPS | DURING_FAULT)
 
 
 def gap_histogram(found: Availability, width: int = WIDTH) -> str:
@@ -189,7 +235,7 @@ def gap_histogram(found: Availability, width: int = WIDTH) -> str:
         kind = "gap long" if one.from_ms >= 1_000 else "gap"
         plot.rect(left, y, right - left, plot.bottom - y, kind, f"{one.total_ms:,} ms in all")
         plot.text((left + right) / 2, y - 5, f"{one.count:,}", "tick middle")
-    return plot.render("times without a successful write, by length")
+    return plot.render("times without a successful write, by length", GAPS)
 
 
 def _count_share(count: int, top: int) -> float:
@@ -218,4 +264,4 @@ def anomaly(excerpt: Sequence[Shown]) -> str:
         plot.text(LEFT, y + 14, shown.text[:48], "label")
         words = f"{shown.from_ns / 1e6:.3f} ms: {shown.text} ({shown.outcome})"
         plot.rect(left, y + 2, max(right - left, 4), 16, f"call {shown.outcome}", words)
-    return plot.render("the calls involved")
+    return plot.render("the calls involved", OUTCOMES | {"outcome unknown": "call info"})

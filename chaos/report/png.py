@@ -29,15 +29,15 @@ def can_draw() -> bool:
 
 
 def write_pngs(directory: Path, record: RunRecord) -> list[Path]:
-    """Write timeline.png, latency.png and throughput.png, or nothing without the extra."""
+    """Write timeline.png, latency.png and throughput.png, or nothing without the extra. A run
+    without built-in workloads has only a timeline."""
     if not can_draw():
         return []
     made = list(calls(record.events))
-    drawn = {
-        "timeline": plots.timeline(record),
-        "latency": plots.latency(record, made),
-        "throughput": plots.throughput(record, made),
-    }
+    drawn = {"timeline": plots.timeline(record)}
+    if record.options.workloads:
+        drawn["latency"] = plots.latency(record, made)
+        drawn["throughput"] = plots.throughput(record, made)
     paths = []
     for name, svg in drawn.items():
         paths.append(directory / f"{name}.png")

@@ -38,6 +38,18 @@ PROMISES: Final = {
     "no lease lost": "If half-open connections are the only fault, no agent loses a lease.",
     "available": "Writes succeed in the share of the time that was asked for.",
 }
+USER_CHECKS: Final = {
+    "check passed": "The --check command exits with 0.",
+    "load finished": "The --load command exits with 0.",
+    "run completed": "The run is not interrupted.",
+    "tasks ran": "The workers complete at least one task.",
+    "faults hit work": "At least one fault happens while a task is unfinished.",
+    "no worker exited": "No worker exits unless a fault kills it.",
+    "no run parked": "In the end, no task is parked.",
+    "no run dead": "In the end, no top-level task is dead, and no top-level workflow has failed.",
+    "no run stuck": "Every task and workflow finishes after the last fault.",
+    "fault command succeeded": "Every run of --fault-command exits with 0.",
+}
 NO_MAJORITY: Final = (
     "A fault that takes or cuts off a majority keeps writes out in every store that does not lose "
     "them: what counts is that they come back once it is undone. So the share is given apart for "

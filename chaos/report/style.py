@@ -37,6 +37,8 @@ svg{width:100%;height:auto;display:block}.tick,.label{fill:var(--soft);font-size
 .band{fill:var(--band)}.fault{fill:var(--fault)}.writes{fill:var(--ok)}
 .role.leader{fill:var(--leader)}.role.follower{fill:var(--follower)}
 .role.candidate{fill:var(--candidate)}.role.down{fill:var(--down)}.role.paused{fill:var(--paused)}
+.role.running{fill:var(--accent)}.role.cut{fill:var(--fail)}
+.curve.running{stroke:var(--accent)}
 .role.silent{fill:var(--silent)}.dot{fill:none;stroke-linecap:round;stroke-width:3.4;
 stroke-opacity:.55}.dot.ok{stroke:var(--ok)}.dot.fail{stroke:var(--fail);stroke-opacity:.9}
 .dot.info{stroke:var(--info);stroke-opacity:.95;stroke-width:4.4}
@@ -45,8 +47,6 @@ stroke-opacity:.55}.dot.ok{stroke:var(--ok)}.dot.fail{stroke:var(--fail);stroke-
 .gap.long{fill:var(--info)}.call.ok{fill:var(--ok)}.call.fail{fill:var(--fail)}
 .call.info{fill:var(--info);fill-opacity:.6}.verdict.valid{fill:var(--leader)}
 .verdict.INVALID{fill:var(--fault)}.verdict.unknown{fill:var(--fail)}.verdict.none{fill:var(--down)}
-.key{display:inline-flex;align-items:center;gap:6px;margin-right:16px;font-size:13px;
-color:var(--soft)}.key i{width:11px;height:11px;border-radius:3px;display:inline-block}
 pre{background:var(--bg);border:1px solid var(--line);border-radius:6px;padding:10px 12px;
 overflow-x:auto;margin:8px 0 0}details{margin-top:8px}summary{cursor:pointer}
 .wrong{color:var(--info)}

@@ -4,7 +4,7 @@ page."""
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from html import escape
 
@@ -12,6 +12,8 @@ WIDTH = 1_080
 NARROW = 380  # for telephones: a separate drawing, so that texts keep their size
 LEFT, RIGHT, TOP, BOTTOM = 64, 16, 26, 26
 TICK_EVERY = 92
+LEGEND_ROW = 18
+LETTER_WIDTH = 6.6  # generous, because the font is the reader's
 
 
 def number(value: float) -> str:
@@ -89,9 +91,19 @@ class Plot:
         if path:
             self.parts.append(f'<path class="dot {kind}" d="{path}"/>')
 
-    def render(self, label: str) -> str:
+    def render(self, label: str, legend: Mapping[str, str] | None = None) -> str:
+        """Return the plot. `legend` maps each meaning to the CSS class of its shapes. It is drawn
+        below the plot, so that a picture has it too."""
+        x, height = float(self.width), self.height
+        for meaning, kind in (legend or {}).items():
+            width = 30 + LETTER_WIDTH * len(meaning)
+            if x + width > self.width:
+                x, height = LEFT, height + LEGEND_ROW
+            self.rect(x, height - 15, 11, 11, kind)
+            self.text(x + 16, height - 5.5, meaning, "tick")
+            x += width
         return (
-            f'<svg viewBox="0 0 {self.width} {self.height}" role="img" '
+            f'<svg viewBox="0 0 {self.width} {height}" role="img" '
             f'aria-label="{escape(label)}">' + "".join(self.parts) + "</svg>"
         )
 

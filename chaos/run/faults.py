@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 from chaos.histories.history import CLOCK_AHEAD
 from chaos.histories.recorder import Recorder
@@ -30,9 +31,15 @@ class Fault:
     majority_spared: bool = False
 
 
+class FaultSource(Protocol):
+    """`faults` has all faults so far, and `current` the one under way."""
+
+    faults: list[Fault]
+    current: Fault | None
+
+
 class FaultDriver:
-    """The driver of one schedule. `faults` has all faults so far, and `current` the one under
-    way."""
+    """The driver of one schedule, and a `FaultSource`."""
 
     def __init__(self, cluster: ClusterUnderTest, recorder: Recorder) -> None:
         self.faults: list[Fault] = []

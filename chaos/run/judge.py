@@ -4,7 +4,7 @@ and for all together."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -13,10 +13,14 @@ from chaos.checkers.result import CheckBounds, CheckResult
 from chaos.histories.availability import Availability, availability, availability_within
 from chaos.histories.history import NEMESIS, HistoryEvent, of_workload
 from chaos.histories.verdicts import Verdict, worst
+from chaos.nemeses.disks import Damage, FailingSyncs
 from chaos.nemeses.network import HalfOpen
+from chaos.run.application import CommandResult
+from chaos.run.application_checks import application_checks
 from chaos.run.faults import Fault
-from chaos.run.runner import RunRecord
+from chaos.run.runner import DeployedRecord, RunRecord
 from chaos.run.settle import WRITE_WITHIN_S
+from chaos.testbed.commands import with_last_line
 from chaos.workloads import WORKLOADS
 
 GOES_ON_WITHIN_MS = 6_000  # time for elections, and for clients to find the new leader
@@ -52,7 +56,8 @@ class AvailabilityUnder:
 @dataclass(frozen=True, slots=True)
 class Judgement:
     """The judgement of a run. `workloads` and `promises` are by name. `counts` has ops, ok, fail
-    and info by workload."""
+    and info by workload. `untested` names the promises that this run's faults did not put to the
+    test."""
 
     valid: Verdict
     workloads: Mapping[str, CheckResult]
@@ -61,6 +66,12 @@ class Judgement:
     effects: tuple[FaultEffect, ...]
     availability: Availability
     under: AvailabilityUnder
+    untested: frozenset[str] = frozenset()
+
+    @property
+    def checked(self) -> dict[str, CheckResult]:
+        """The promises that were put to the test."""
+        return {name: one for name, one in self.promises.items() if name not in self.untested}
 
 
 def judge(record: RunRecord, max_seconds: float = 60.0) -> Judgement:
@@ -72,15 +83,13 @@ def judge(record: RunRecord, max_seconds: float = 60.0) -> Judgement:
         checker = CHECKERS[WORKLOADS[name].checker]
         workloads[name] = checker(events, CheckBounds(max_seconds))
         counts[name] = count(events)
-    promises = {
-        "write after heal": _in_time(record, _write_after_heal(record)),
-        "equal states": _equal_states(record),
-        "no call hung": _in_time(record, _no_call_hung(record)),
-        "no node ended": _no_node_ended(record),
-        "a spared majority goes on": _in_time(record, _majority_goes_on(record)),
-        "no lease lost": _in_time(record, _no_lease_lost(record)),
-        "faulty disks are noticed": _faulty_disks_noticed(record),
-    }
+    promises = _of_deployed(record, record.deployed) if record.deployed else _of_local(record)
+    untested = frozenset(
+        name for name in _untested(record) if name in promises and promises[name].valid is True
+    )
+    if record.application is not None:
+        tested = {name: one for name, one in promises.items() if name not in untested}
+        promises = application_checks(record, record.application) | tested
     available = availability(record.probe.success_ns, *record.load_ns)
     if record.options.min_available:
         promises["available"] = _in_time(record, _available(record, available))
@@ -92,7 +101,57 @@ def judge(record: RunRecord, max_seconds: float = 60.0) -> Judgement:
         effects=_effects(record),
         availability=available,
         under=_under(record),
+        untested=untested,
     )
+
+
+def _of_local(record: RunRecord) -> dict[str, CheckResult]:
+    return {
+        "write after heal": _in_time(record, _write_after_heal(record)),
+        "equal states": _equal_states(record),
+        "no call hung": _in_time(record, _no_call_hung(record)),
+        "no node ended": _no_node_ended(record),
+        "a spared majority goes on": _in_time(record, _majority_goes_on(record)),
+        "no lease lost": _in_time(record, _no_lease_lost(record)),
+        "faulty disks are noticed": _faulty_disks_noticed(record),
+    }
+
+
+def _of_deployed(record: RunRecord, deployed: DeployedRecord) -> dict[str, CheckResult]:
+    """Return the promises that a client can check. It cannot know whether the operator has undone
+    the faults, so a cluster that stays unavailable yields no verdict."""
+    write = _write_after_heal(record)
+    promises = {
+        "write after heal": replace(write, valid=write.valid or "unknown"),
+        "no call hung": _in_time(record, _no_call_hung(record)),
+    }
+    if record.options.fault_command:
+        promises["fault command succeeded"] = _fault_command(deployed.fault_command)
+    return promises
+
+
+def _fault_command(result: CommandResult | None) -> CheckResult:
+    if result is None:
+        return CheckResult("unknown", ("the run ended before --fault-command was started",))
+    if result.exit_code == 0:
+        return CheckResult(True)
+    how = f"exited with code {result.exit_code}"
+    if result.exit_code is None:
+        how = "was stopped, because it did not exit within --drain"
+    line = f"--fault-command {how}, so its fault may still be in effect"
+    return CheckResult("unknown", (with_last_line(line, result.last_lines),))
+
+
+def _untested(record: RunRecord) -> Iterator[str]:
+    kinds = {part.partition(":")[0] for fault in record.faults for part in fault.name.split("+")}
+    if not record.options.workloads:
+        yield "no call hung"
+    if not any(fault.majority_spared for fault in record.faults):
+        yield "a spared majority goes on"
+    if kinds != {HalfOpen.name} or "agents" not in record.options.workloads:
+        yield "no lease lost"
+    if not kinds & {FailingSyncs.name, Damage.name}:
+        yield "faulty disks are noticed"
 
 
 def count(events: list[HistoryEvent]) -> dict[str, int]:
@@ -285,7 +344,18 @@ def as_json(judgement: Judgement, record: RunRecord, replay: str) -> dict[str, A
             "share": record.lateness.share,
             "crowd": record.lateness.crowd,
         },
+        **_subject(record),
     }
+
+
+def _subject(record: RunRecord) -> dict[str, Any]:
+    """Return the keys of results.json that describe the user's cluster or application."""
+    if (deployed := record.deployed) is not None:
+        cluster = {"endpoints": record.options.cluster, "id": deployed.cluster_id}
+        return {"cluster": {**cluster, "namespace": deployed.namespace}}
+    if (application := record.application) is not None:
+        return {"workers": application.workers, "files": str(application.directory)}
+    return {}
 
 
 def _rounded(share: float | None) -> float | None:

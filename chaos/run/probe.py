@@ -20,7 +20,8 @@ class Probe:
     """A probe. `success_ns` has the times of successful writes in order, in nanoseconds of the
     recorder's clock."""
 
-    def __init__(self) -> None:
+    def __init__(self, key: str = KEY) -> None:
+        self._key = key
         self.success_ns: list[int] = []
         self.connected = asyncio.Event()  # set by the first successful write
 
@@ -32,7 +33,7 @@ class Probe:
 
             async def write() -> None:
                 with contextlib.suppress(CoordError):
-                    await client.kv.put(KEY, b"x")
+                    await client.kv.put(self._key, b"x")
                     self.success_ns.append(around.recorder.now_ns())
                     self.connected.set()
 

@@ -14,6 +14,9 @@ from chaos.nemeses import NEMESES
 from coord.localcluster.launch import Setting
 
 FIRST_QUIET_S = (1.0, 2.0)
+WORKER_FIRST_QUIET_S = (0.2, 0.5)  # counts from the first claim, and the user's load may be short
+OUTLAST_A_LEASE = frozenset({"agent-zombie", "agent-partition"})
+PAST_DEFAULT_LEASE_S = (17.0, 20.0)
 
 
 class ScheduleError(ValueError):
@@ -106,24 +109,35 @@ def plan(
     seed: int,
     quiet_s: tuple[float, float],
     every_s: float = 0.0,
+    *,
+    hold_s: tuple[float, float] | None = None,
+    for_workers: bool = False,
 ) -> list[Planned]:
     """Return consecutive faults that are all over before `duration_s`.
 
-    They have quiet times between them, or begin `every_s` seconds apart.
+    They have quiet times between them, or begin `every_s` seconds apart. `hold_s` is the minimum
+    and maximum length of every fault. With `for_workers`, the faults suit the user's workers: the
+    first round has the order of `specs`, and freezes and partitions outlast the default lease.
     """
     rng = random.Random(f"{seed}/schedule")
     planned: list[Planned] = []
-    bag: list[Spec] = []
-    now = rng.uniform(*FIRST_QUIET_S)
+    bag = list(reversed(specs)) if for_workers else []
+    now = rng.uniform(*(WORKER_FIRST_QUIET_S if for_workers else FIRST_QUIET_S))
+
+    def length_of(part: Part) -> float:
+        is_long = for_workers and part.nemesis in OUTLAST_A_LEASE
+        usual = PAST_DEFAULT_LEASE_S if is_long else NEMESES[part.nemesis].hold_s
+        return rng.uniform(*(hold_s or usual))
+
     while specs and now < duration_s - 0.5:
         if not bag:
             bag = list(specs)
             rng.shuffle(bag)
         parts = tuple(_draw(name, variant, rng) for name, variant in bag.pop().parts)
-        hold_s = max(rng.uniform(*NEMESES[part.nemesis].hold_s) for part in parts)
-        next_s = now + every_s if every_s else now + hold_s + rng.uniform(*quiet_s)
-        hold_s = min(hold_s, max(0.3, min(next_s, duration_s) - now - 0.3))
-        planned.append(Planned(now, hold_s, parts))
+        length_s = max(map(length_of, parts))
+        next_s = now + every_s if every_s else now + length_s + rng.uniform(*quiet_s)
+        length_s = min(length_s, max(0.3, min(next_s, duration_s) - now - 0.3))
+        planned.append(Planned(now, length_s, parts))
         now = next_s
     return planned
 

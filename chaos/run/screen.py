@@ -12,10 +12,11 @@ from rich.text import Text
 from chaos.histories.verdicts import STYLES, VERDICT_STYLE, word
 from chaos.run.judge import Judgement, count
 from chaos.run.runner import Run, RunOptions, RunRecord
-from coord.common.escapes import escape_text
+from chaos.run.subject import cluster_of, faults_of, faults_seen, work_of
+from coord.common.escapes import escape_line
 from coord.common.terminal.layout import Printer
 
-ROLE_STYLE = {"leader": "bold green", "follower": "green", "down": "red", "paused": "yellow"}
+ROLE_STYLE = {"leader": "bold green", "follower": "green", "running": "green", "down": "red"}
 EVERY_LINES_S = 5.0
 
 
@@ -23,9 +24,11 @@ EVERY_LINES_S = 5.0
 def progress(console: Console, options: RunOptions) -> Iterator[Callable[[Run], None]]:
     """Show a live view on a terminal, or print a line at intervals elsewhere."""
     console.print(
-        f"chaos run: {options.nodes} nodes, {', '.join(options.workloads)} under "
-        f"{options.nemesis}, {options.duration_s:g} s, seed {options.seed}",
+        f"chaos run: {escape_line(options.cluster) or f'{options.nodes} nodes'}, "
+        f"{work_of(options)} under {faults_of(options)}, {options.duration_s:g} s, "
+        f"seed {options.seed}",
         highlight=False,
+        markup=False,
         soft_wrap=True,
     )
     if not console.is_terminal:
@@ -50,6 +53,8 @@ def _lines(console: Console) -> Callable[[Run], None]:
 
 
 def _counts(run: Run) -> str:
+    if run.application is not None and (activity := run.application.record.activity):
+        return f"{activity[-1].completed} tasks completed, {activity[-1].unfinished} unfinished"
     done = count(run.recorder.events)
     return f"{done['ok']} ok, {done['fail']} failed, {done['info']} pending or unknown"
 
@@ -73,32 +78,37 @@ def _view(run: Run) -> RenderableType:
     if run.load_ns[0]:
         gap_ms = run.probe.longest_gap_ms(run.load_ns[0], now_ns)
         gap = f"probe     {len(run.probe.success_ns)} writes, longest gap {gap_ms:.0f} ms"
-    return Group(head, roles, fault, Text(gap), Text(f"calls     {_counts(run)}"))
+    return Group(
+        head,
+        roles,
+        fault,
+        Text(gap),
+        Text(f"{'tasks' if run.application else 'calls':10}{_counts(run)}"),
+    )
 
 
 def show_summary(console: Console, record: RunRecord, judgement: Judgement, replay: str) -> None:
     """Print one screen with the verdicts, the figures and any problems."""
     printer = Printer(STYLES)
-    printer.table(
-        ("workload", "verdict", "calls", "ok", "failed", "unknown"),
-        [
-            (
-                name,
-                word(result.valid),
-                *(judgement.counts[name][kind] for kind in ("ops", "ok", "fail", "info")),
-            )
-            for name, result in judgement.workloads.items()
-        ],
-    )
+    if judgement.workloads:
+        printer.table(
+            ("workload", "verdict", "calls", "ok", "failed", "unknown"),
+            [
+                (
+                    name,
+                    word(result.valid),
+                    *(judgement.counts[name][kind] for kind in ("ops", "ok", "fail", "info")),
+                )
+                for name, result in judgement.workloads.items()
+            ],
+        )
     printer.table(
         ("promise", "verdict"),
-        [(name, word(result.valid)) for name, result in judgement.promises.items()],
+        [(name, word(result.valid)) for name, result in judgement.checked.items()],
     )
     for name, result in (*judgement.workloads.items(), *judgement.promises.items()):
         for anomaly in result.anomalies[:5]:
-            console.print(
-                escape_text(f"  {name}: {anomaly}"), style="red", highlight=False, markup=False
-            )
+            printer.line(Text(escape_line(f"  {name}: {anomaly}"), style="red"))
     found = judgement.availability
     hit = sum(effect.unavailable_ms > 0 for effect in judgement.effects)
     console.print(
@@ -108,6 +118,12 @@ def show_summary(console: Console, record: RunRecord, judgement: Judgement, repl
         highlight=False,
         soft_wrap=True,
     )
-    console.print(f"report: {record.options.out / 'report.html'}", highlight=False, soft_wrap=True)
-    console.print(f"replay: {replay}", highlight=False, soft_wrap=True)
+    if record.application is not None and record.application.activity:
+        last = record.application.activity[-1]
+        printer.line(f"tasks: {last.completed:,} completed; leases lost: {last.lost_leases:,}")
+    if record.deployed is not None:
+        printer.line(f"observed: {faults_seen(record)}")
+    printer.line(f"tested: {cluster_of(record)}")
+    printer.line(f"report: {record.options.out / 'report.html'}")
+    printer.line(f"replay: {replay}")
     console.print("verdict:", Text(word(judgement.valid), style=VERDICT_STYLE[judgement.valid]))

@@ -43,19 +43,9 @@ class CheckedAfter:
 
 
 async def settle(
-    cluster: ClusterUnderTest,
-    workloads: Sequence[Workload],
-    around: Surroundings,
-    recorder: Recorder,
+    cluster: ClusterUnderTest, recorder: Recorder, healed_ns: int, write_ms: float | None
 ) -> CheckedAfter:
-    """Check the cluster. Call this right after the heal."""
-    healed_ns = recorder.now_ns()
-    write_ms = await _first_write_ms(cluster)
-    finished = write_ms is not None
-    if finished:
-        quiet = Surroundings(_patient(around), recorder, asyncio.Event())
-        for workload in workloads:
-            await workload.finish(quiet)
+    """Check the nodes. `write_ms` is what `read_final_state` returned right after the heal."""
     digests, complaint = await equal_digests(cluster)
     cluster.note_unexpected_ends(recorder.now_ns())
     return CheckedAfter(
@@ -64,9 +54,22 @@ async def settle(
         digests,
         complaint,
         tuple(cluster.unexpected_ends),
-        finished,
+        write_ms is not None,
         tuple(cluster.hardware.complaints),
     )
+
+
+async def read_final_state(
+    workloads: Sequence[Workload], around: Surroundings, prefix: str = ""
+) -> float | None:
+    """Wait for a write to succeed, and let the workloads make their final reads. Return how long
+    the write took in milliseconds, or None if it did not succeed in time."""
+    write_ms = await _first_write_ms(around, f"{prefix}chaos-after")
+    if write_ms is not None:
+        quiet = Surroundings(_patient(around), around.recorder, asyncio.Event())
+        for workload in workloads:
+            await workload.finish(quiet)
+    return write_ms
 
 
 def _patient(around: Surroundings) -> Connect:
@@ -76,13 +79,13 @@ def _patient(around: Surroundings) -> Connect:
     return connect
 
 
-async def _first_write_ms(cluster: ClusterUnderTest) -> float | None:
+async def _first_write_ms(around: Surroundings, key: str) -> float | None:
     loop = asyncio.get_running_loop()
     started = loop.time()
-    async with cluster.client("after", use_session=False) as client:
+    async with around.connect("after", use_session=False) as client:
         while (left_s := started + WRITE_WITHIN_S - loop.time()) > 0:
             with contextlib.suppress(CoordError):
-                await client.kv.put("chaos-after", b"x", timeout_ms=max(1, int(left_s * 1_000)))
+                await client.kv.put(key, b"x", timeout_ms=max(1, int(left_s * 1_000)))
                 return (loop.time() - started) * 1_000
             await asyncio.sleep(0.02)
     return None

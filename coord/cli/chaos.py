@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 import typer
+
+from coord.cli.common import Common
+from coord.cli.values import text_argument
 
 PASS_THROUGH = {
     "allow_extra_args": True,
@@ -23,5 +27,12 @@ def chaos(ctx: typer.Context) -> None:
     This is an alias of the `chaos` command. `coord chaos --help` lists its subcommands."""
     from chaos.cli import main
 
+    common = ctx.obj or Common()
+    variables = {
+        "COORD_ENDPOINTS": common.endpoints,
+        "COORD_CREDENTIALS": common.credentials,
+        "COORD_TOKEN": common.token and text_argument(common.token, "--token"),
+    }
+    os.environ.update({name: value for name, value in variables.items() if value})
     sys.argv = [sys.argv[0], *ctx.args]
     main(ctx.command_path)

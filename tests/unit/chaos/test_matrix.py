@@ -14,7 +14,7 @@ from chaos.cli import app
 from chaos.commands.matrix import cells_of
 from chaos.histories.verdicts import Verdict, word
 from chaos.nemeses import NEMESES
-from chaos.nemeses.agents import AGENTS
+from chaos.nemeses.agents import AGENTS, WORKERS
 from chaos.report.index import PICTURE, write_index
 from chaos.report.matrix_plot import matrix_plot
 from chaos.run import matrix
@@ -28,9 +28,10 @@ GOOD = CellResult(CELL, 7, True, 9.5, "chaos run --seed 7", 120, 3, 900)
 def test_everything_is_every_nemesis_against_every_workload() -> None:
     cells = cells_of("3,5", "all", "all", "proxy", 15.0)
     assert len(set(cells)) == len({cell.name for cell in cells}) == len(cells)
-    needy = [name for name, one in NEMESES.items() if AGENTS in one.needs]
+    usable = [one for one in NEMESES.values() if WORKERS not in one.needs]
+    needy = [one for one in usable if AGENTS in one.needs]
     alone = [name for name, one in WORKLOADS.items() if not one.agents]
-    assert len(cells) == 2 * (len(NEMESES) * len(WORKLOADS) - len(needy) * len(alone))
+    assert len(cells) == 2 * (len(usable) * len(WORKLOADS) - len(needy) * len(alone))
 
 
 def test_rows_and_columns_may_be_combinations() -> None:

@@ -124,7 +124,7 @@ def test_the_report_says_what_each_verdict_is_about_and_where_it_was_made(
     judgement = judge(record)
     write_report(tmp_path / "r.html", record, judgement, "chaos run")
     text = (tmp_path / "r.html").read_text(encoding="utf-8")
-    for name in (*judgement.promises, *judgement.workloads):
+    for name in (*judgement.checked, *judgement.workloads):
         sentence = {**PROMISES, **SENTENCES}[name]
         assert escape(sentence) in text
         assert sentence.endswith(".")
