@@ -6,12 +6,14 @@ import argparse
 import asyncio
 import os
 import secrets
+import shlex
 import shutil
 import socket
 import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import NoReturn
 
 from coord.client.sync import Client
 from examples.playground import Playground, playground
@@ -22,6 +24,7 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("customers", type=int, nargs="?", default=200, help="size of the load test (default: 200)")
     add("--serve", action="store_true", help="serve the web page instead of running the load test")
+    add("--chaos", nargs=argparse.REMAINDER, help="test it with `chaos run`, whose options follow")
     add("--port", type=int, default=0, help="port of the web page (default: any free port)")
     add("--base-url", help="an OpenAI-compatible API, whose key is read from OPENAI_API_KEY")
     add("--model", help="the name of a model at --base-url")
@@ -30,6 +33,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--base-url and --model must be given together")
     if arguments.base_url and not arguments.serve:
         parser.error("--base-url needs --serve: the load test uses only the scripted model")
+    if arguments.serve and arguments.chaos is not None:
+        parser.error("--serve and --chaos exclude each other")
     if arguments.customers < 1:
         parser.error("the load test needs at least one customer")
     return arguments
@@ -49,8 +54,21 @@ def main() -> int:
     os.environ["SUPPORT_MODEL"] = arguments.model or "scripted"
     os.environ.update(SUPPORT_URL=url, SUPPORT_BANK_SECRET=f"whsec_{secrets.token_hex()}")
 
+    if arguments.chaos is not None:
+        listener.close()  # the load listens on this port
+        run_chaos(arguments.chaos)
     with listener:
         return serve(listener, url) if arguments.serve else test(listener, arguments.customers)
+
+
+def run_chaos(options: list[str]) -> NoReturn:
+    python = shlex.quote(sys.executable)
+    commands = (
+        *("--worker", f"{python} -m agentnode run examples.support.desk --slots 20"),
+        *("--load", f"{python} -m examples.support.under_faults load"),
+        *("--check", f"{python} -m examples.support.under_faults check"),
+    )
+    os.execv(sys.executable, [sys.executable, "-m", "chaos", "run", *commands, *options])
 
 
 def test(listener: socket.socket, customers: int) -> int:

@@ -11,6 +11,7 @@ import time
 from typing import Any
 
 from agentnode import Client
+from examples.support import ledger
 
 REFUNDS = "support/refunds/"
 BANK_STALLED = "support/bank-stalled"  # while this key exists, the bank pays but does not respond
@@ -46,6 +47,7 @@ async def status_of(client: Client, order: int) -> str:
 async def transfer(client: Client, order: int, idempotency_key: str, reference: str) -> None:
     """Refund an order. Like a real payment API, the bank pays once for each idempotency key, and
     confirms the payment with a signed webhook, which it may repeat."""
+    ledger.write("paid", order, idempotency_key)
     await client.kv.put(f"{REFUNDS}{order}/{idempotency_key}", str(order))
     event, now = json.dumps({"id": idempotency_key, "reference": reference}), int(time.time())
     signature = hmac.new(secret().encode(), f"{now}.{event}".encode(), "sha256").hexdigest()

@@ -1,0 +1,120 @@
+"""The load and the check with which `scripts/example support --chaos` calls `chaos run`.
+
+    python -m examples.support.under_faults load|check
+
+The load serves the web application, and plays the customers and the manager. They and the bank
+write what they see to the ledger, a file outside the cluster. The check reads only that file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import socket
+import sys
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import urlsplit
+
+from coord.client import Client
+from examples.support import ledger, shop
+from examples.support.report import Customer
+from examples.support.scripted_model import BRIEF
+
+ARRIVAL_EVERY_S = 1.0
+CALL_TIMEOUT_MS = 120_000  # longer than any fault
+
+
+async def load(listener: socket.socket, seconds: float) -> None:
+    from examples.support import web
+
+    server = web.server(web.create_app(word_delay_s=0.05))
+    serving = asyncio.create_task(server.serve([listener]))
+    async with Client(timeout_ms=CALL_TIMEOUT_MS) as client:
+        async with asyncio.TaskGroup() as staff:
+            manager = staff.create_task(manage(client))
+            async with asyncio.TaskGroup() as customers:
+                for n in range(max(1, int(seconds / ARRIVAL_EVERY_S))):
+                    customers.create_task(converse(10 * (n + 1) + n % 2))  # every second is lost
+                    await asyncio.sleep(ARRIVAL_EVERY_S)
+            manager.cancel()
+        server.should_exit = True
+        await serving
+
+
+async def converse(order: int) -> None:
+    ledger.write("asked", order)
+    for number, text in enumerate((f"Where is order {order}?", "Any news?")):
+        message = {"id": f"m{number}", "role": "user", "parts": [{"type": "text", "text": text}]}
+        # After an outage, a customer sends the same message again, which must not run it twice.
+        while (answer := await send({"id": str(order), "messages": [message]})) is None:  # noqa: ASYNC110
+            await asyncio.sleep(1)
+        ledger.write("answered", order, answer)
+
+
+async def send(body: dict[str, Any]) -> str | None:
+    """Return the answer, or None if the web server could not reach the cluster."""
+    response, answer = await shop.site().post("/chat/vercel", json=body), ""
+    if response.status_code == 503:
+        return None
+    for line in response.raise_for_status().text.splitlines():
+        event = json.loads(line[6:]) if line.startswith("data: {") else {"type": ""}
+        if event["type"] == "error":
+            print(f"customer {body['id']}: {event['errorText']}")
+            return None
+        answer = "" if event["type"] == "reset-step" else answer + event.get("delta", "")
+    return answer
+
+
+async def manage(client: Client) -> None:
+    while True:
+        for request in await client.tasks.approvals(type="refund"):
+            order = (await client.tasks.approval_content(request))["order"]
+            approve = Customer(order).deserves_refund
+            ledger.write("approved" if approve else "rejected", order)
+            await client.tasks.decide(
+                request.task_id,
+                request.name,
+                approve=approve,
+                request_id=request.request_id,
+                by="manager",
+            )
+        await asyncio.sleep(0.3)
+
+
+def problems(entries: list[ledger.Entry]) -> Iterator[str]:
+    for order in sorted({one.order for one in entries}):
+        own = [one for one in entries if one.order == order]
+        is_due = shop.is_lost(order) and Customer(order).deserves_refund
+        # The bank pays once for each idempotency key.
+        payments = len({one.text for one in own if one.event == "paid"})
+        if payments != is_due:
+            yield f"order {order} was refunded {payments} times, expected {int(is_due)}"
+        events = [one.event for one in own]
+        if payments and "approved" not in events[: events.index("paid")]:
+            yield f"order {order} was refunded without an approval"
+        if events.count("approved") + events.count("rejected") != shop.is_lost(order):
+            yield f"the manager was not asked exactly once about order {order}"
+        status = "refunded" if is_due else "lost" if shop.is_lost(order) else "on its way"
+        expected = [f"{BRIEF} Order {order} is {status}."] * 2
+        if status == "lost":
+            expected[0] += " The refund was not approved."
+        if (answers := [one.text for one in own if one.event == "answered"]) != expected:
+            yield f"customer {order} got {answers}, expected {expected}"
+
+
+def check() -> int:
+    entries = ledger.read()
+    found = list(problems(entries)) if entries else ["the ledger is empty"]
+    customers = len({one.order for one in entries})
+    refunds = len({one.order for one in entries if one.event == "paid"})
+    print(f"{customers} customers, {refunds} refunds, {len(found)} problems", *found, sep="\n")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] == ["check"]:
+        sys.exit(check())
+    with socket.create_server(("127.0.0.1", urlsplit(os.environ["SUPPORT_URL"]).port or 0)) as own:
+        asyncio.run(load(own, float(os.environ["CHAOS_DURATION"])))
