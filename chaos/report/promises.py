@@ -46,8 +46,8 @@ USER_CHECKS: Final = {
     "faults hit work": "At least one fault happens while a task is unfinished.",
     "no worker exited": "No worker exits unless a fault kills it.",
     "no run parked": "In the end, no task is parked.",
-    "no run dead": "In the end, no top-level task is dead, and no top-level workflow has failed.",
-    "no run stuck": "Every task and workflow finishes after the last fault.",
+    "no run dead": "No top-level task or workflow fails, and no message becomes a dead letter.",
+    "no run stuck": "After the last fault, every run finishes and every message is acknowledged.",
     "fault command succeeded": "Every run of --fault-command exits with 0.",
 }
 NO_MAJORITY: Final = (

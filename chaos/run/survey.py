@@ -1,4 +1,4 @@
-"""Reads of the user's tasks and workflows: how many there are, and which have not ended well."""
+"""Reads of the user's tasks, workflows and messages: how many there are, and which ended badly."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from coord.client import Client, CoordError, QueueInfo, Task, TaskState, Workflow, WorkflowState
-from coord.common.terminal.text import gist
+from coord.common.terminal.text import counted, gist
 
 MAX_LISTED = 1_000
 MAX_EXPLAINED = 20
@@ -80,6 +80,13 @@ async def leftovers_of(client: Client) -> Leftovers:
     for flow in await _workflows(client, [WorkflowState.FAILED, WorkflowState.TIMED_OUT]):
         lines = found.dead_parts if flow.parent_id else found.dead
         lines.append(f"workflow {flow.workflow_id} ({flow.name}) has failed: {gist(flow.error)}")
+    for topic in await client.topics.list(limit=MAX_LISTED):
+        for one in topic.subscriptions:
+            name = f"subscription {one.name} of topic {topic.name}"
+            if one.lag:
+                found.unfinished.append(f"{name} has {counted(one.lag, 'unacknowledged message')}")
+            if one.dead_letters:
+                found.dead.append(f"{name} has {counted(one.dead_letters, 'dead letter')}")
     return found
 
 
