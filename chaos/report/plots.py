@@ -106,6 +106,9 @@ def _write_lane(plot: Plot, record: RunRecord, y: float) -> None:
         if start is None:
             start = window
         previous = window
+    end = plot.x(record.load_ns[1] / 1e9)
+    if plot.width - RIGHT - end > 90:  # the rest of the lane must not look like an outage
+        plot.text(end + 14, y + 12, "not probed", "tick")
 
 
 def latency(record: RunRecord, made: Sequence[Call], width: int = WIDTH) -> str:

@@ -18,7 +18,7 @@ from chaos.histories.recorder import Recorder
 from chaos.run.fault_command import FaultCommand
 from chaos.run.probe import KEY, Probe
 from chaos.run.runner import DeployedRecord, Run, RunOptions, RunRecord
-from chaos.run.settle import CheckedAfter, read_final_state
+from chaos.run.settle import CheckedAfter
 from chaos.testbed.cluster import ClusterError, to_the_end
 from chaos.workloads.base import Surroundings
 from coord.client import (
@@ -113,7 +113,7 @@ class DeployedRun(Run):
                 await to_the_end(command.stop())
             self.phase = "reading the final state"
             healed_ns = recorder.now_ns()
-            write_ms = await read_final_state(self._workloads, around, self._prefix)
+            write_ms = await self._read_final_state(around)
         self._found.fault_command = command.result
         after = CheckedAfter(healed_ns, write_ms, {}, "", (), finished=write_ms is not None)
         return replace(self._record(after, sleeper.so_far), deployed=self._found)

@@ -181,7 +181,7 @@ class Run:
                 self.phase = "healing"
                 await cluster.heal()
                 healed_ns = recorder.now_ns()
-                write_ms = await read_final_state(self._workloads, around)
+                write_ms = await self._read_final_state(around)
                 if self.application is not None:
                     self.phase = "finishing the runs"
                     await self.application.finish(
@@ -191,6 +191,10 @@ class Run:
                     await cluster.workers.down()  # or the nodes might never be at one index
             after = await settle(cluster, recorder, healed_ns, write_ms)
         return self._record(after, sleeper.so_far)
+
+    async def _read_final_state(self, around: Surroundings) -> float | None:
+        client = self._client("after", use_session=False)
+        return await read_final_state(client, self._workloads, around, self.options.workload.prefix)
 
     def _record(self, after: CheckedAfter, lateness: Lateness) -> RunRecord:
         return RunRecord(

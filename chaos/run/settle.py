@@ -18,7 +18,7 @@ from chaos.histories.recorder import Recorder
 from chaos.stores.ports import StoreClient
 from chaos.testbed.cluster import ClusterUnderTest, UnexpectedEnd
 from chaos.workloads.base import Connect, Surroundings, Workload
-from coord.client import CoordError, NodeDigest
+from coord.client import Client, CoordError, NodeDigest
 
 WRITE_WITHIN_S = 15.0
 LEVEL_WITHIN_S = 60.0
@@ -60,11 +60,11 @@ async def settle(
 
 
 async def read_final_state(
-    workloads: Sequence[Workload], around: Surroundings, prefix: str = ""
+    client: Client, workloads: Sequence[Workload], around: Surroundings, prefix: str = ""
 ) -> float | None:
-    """Wait for a write to succeed, and let the workloads make their final reads. Return how long
-    the write took in milliseconds, or None if it did not succeed in time."""
-    write_ms = await _first_write_ms(around, f"{prefix}chaos-after")
+    """Wait for a write of `client`, close it, and let the workloads make their final reads. Return
+    how long the write took in milliseconds, or None if it did not succeed in time."""
+    write_ms = await _first_write_ms(client, f"{prefix}chaos-after")
     if write_ms is not None:
         quiet = Surroundings(_patient(around), around.recorder, asyncio.Event())
         for workload in workloads:
@@ -79,10 +79,10 @@ def _patient(around: Surroundings) -> Connect:
     return connect
 
 
-async def _first_write_ms(around: Surroundings, key: str) -> float | None:
+async def _first_write_ms(client: Client, key: str) -> float | None:
     loop = asyncio.get_running_loop()
     started = loop.time()
-    async with around.connect("after", use_session=False) as client:
+    async with client:
         while (left_s := started + WRITE_WITHIN_S - loop.time()) > 0:
             with contextlib.suppress(CoordError):
                 await client.kv.put(key, b"x", timeout_ms=max(1, int(left_s * 1_000)))
