@@ -67,6 +67,8 @@ class ContextServices:
     observe: Callable[[Observation], None] | None = None
     # Tests crash the worker here: before and after each command that writes its own journal entry.
     pass_point: Callable[[str], Awaitable[None]] | None = None
+    # Tests inject faults into a step or effect with this. It returns the call to invoke instead.
+    expose: Callable[[Any], Any] | None = None
     # An offline replay awaits this, with the call's slot, instead of making an unrecorded call.
     hold: Callable[[Any], Coroutine[Any, Any, NoReturn]] | None = None
 

@@ -277,7 +277,8 @@ class DurableCall:
 
     async def _invoke(self) -> Any:
         with Scope(self._run, self._call, self._slot):
-            call = self._call
+            expose = self._run.services.expose
+            call = self._call if expose is None else expose(self._call)
             value = asyncio.to_thread(call.invoke) if call.in_thread else call.invoke()
             value = await value if inspect.isawaitable(value) else value
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):

@@ -139,7 +139,8 @@ class BlockingCall:
 
     def _invoke(self) -> Any:
         with Scope(self._run, self._call, self._slot):
-            return self._call.invoke()
+            expose = self._run.services.expose
+            return (self._call if expose is None else expose(self._call)).invoke()
 
     def _refuse_coroutine(self, value: Any) -> Any:
         """Return a function's result, unless it is async and so has not run."""

@@ -145,7 +145,7 @@ class LocalCluster:
             yield
 
     def _start_workers(self, registry: Registry, config: WorkerConfig, workers: int) -> Workers:
-        fleet = Fleet(
+        fleet = self._new_fleet(
             registry,
             config,
             workers,
@@ -158,6 +158,9 @@ class LocalCluster:
         )
         self._fleets.append(fleet)
         return Workers(fleet)
+
+    def _new_fleet(self, *args: Any, **options: Any) -> Fleet:
+        return Fleet(*args, **options)
 
     async def advance(
         self,
@@ -215,7 +218,7 @@ class LocalCluster:
         loop = asyncio.get_running_loop()
         enter = self._stack.enter_context
         try:
-            self._time = enter(VirtualTime(loop).running())
+            self._time = enter(self._new_time(loop).running())
             self._began_ms = self._time.now_ms
             enter(_seeded(self.seed))
             enter(lives.mortal_tasks(loop))
@@ -235,7 +238,7 @@ class LocalCluster:
                 await self._client.auth.put_user(_WORKER, self._roles)
                 self._worker_token = (await self._client.auth.create_token(_WORKER)).text
             self._admin_token = admin.text if admin else ""
-            for_threads = cast(asyncio.AbstractEventLoop, ThreadLoop(loop, self._time))
+            for_threads = cast(asyncio.AbstractEventLoop, self._thread_loop(loop))
             thread = threading.get_ident()
             enter(standing_in(StandIn(_ADDRESS, self._token, for_threads, thread, self._wall_ns)))
             enter(provided(lambda: self.client))
@@ -256,6 +259,12 @@ class LocalCluster:
             await asyncio.gather(*(fleet.close() for fleet in self._fleets))
         finally:
             await self._stack.aclose()
+
+    def _new_time(self, loop: asyncio.AbstractEventLoop) -> VirtualTime:
+        return VirtualTime(loop)
+
+    def _thread_loop(self, loop: asyncio.AbstractEventLoop) -> ThreadLoop:
+        return ThreadLoop(loop, self._time)
 
     async def _serve(self, admin_token_hash: bytes) -> None:
         clock = ClusterClock(lambda: self._time.now_ms * 1_000_000, self._wall_ns)

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, nullcontext
 
 from coord.testing.cluster import LocalCluster
 
-_PROGRESS_PERIOD_S = 2.0
+PROGRESS_PERIOD_S = 2.0
 
 
 async def crash_everywhere(
@@ -45,9 +45,9 @@ async def crash_everywhere(
     chosen = _spread(len(points), sample or len(points), seed)
     for index, number in enumerate(chosen, 1):
         where = points[number]
-        if progress or (progress is None and time.perf_counter() - shown_s >= _PROGRESS_PERIOD_S):
+        if progress or (progress is None and time.perf_counter() - shown_s >= PROGRESS_PERIOD_S):
             shown_s = time.perf_counter()
-            with _uncaptured():
+            with uncaptured():
                 sys.stderr.write(f"crash_everywhere: crash point {index} of {len(chosen)}\n")
         async with LocalCluster(seed=seed, crash_at=number) as cluster:
             try:
@@ -67,7 +67,7 @@ def _spread(total: int, wanted: int, seed: int) -> list[int]:
     return [rng.randrange(total * n // parts, total * (n + 1) // parts) for n in range(parts)]
 
 
-def _uncaptured() -> AbstractContextManager[object]:
+def uncaptured() -> AbstractContextManager[object]:
     """Let output through to the terminal, if pytest is capturing it."""
     plugin = sys.modules.get("coord.pytest_plugin")
     return getattr(plugin, "_uncaptured", nullcontext)()

@@ -63,7 +63,7 @@ def mortal_tasks(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
         task = make(loop, _live(work, life), **options)
         life.tasks.add(task)
         task.add_done_callback(life.tasks.discard)
-        task.add_done_callback(lambda _: _close(work))  # it may never have had a turn
+        task.add_done_callback(lambda _: abandon(work))  # it may never have had a turn
         return task
 
     loop.set_task_factory(factory)  # type: ignore[arg-type]
@@ -100,7 +100,7 @@ def _turns(work: Coroutine[Any, Any, Any], life: Life) -> Generator[Any, Any, An
     turn: Callable[[], Any] = partial(work.send, None)
     while True:
         if life.over:
-            _close(work)
+            abandon(work)
             raise asyncio.CancelledError
         try:
             waits_for = turn()
@@ -113,7 +113,7 @@ def _turns(work: Coroutine[Any, Any, Any], life: Life) -> Generator[Any, Any, An
             turn = partial(work.throw, error)
 
 
-def _close(work: Coroutine[Any, Any, Any]) -> None:
+def abandon(work: Coroutine[Any, Any, Any]) -> None:
     """Leave all blocks of a coroutine, innermost first. One that awaits something is left too.
 
     `close` alone stops at a running async generator, whose blocks would then be left by the garbage

@@ -18,6 +18,12 @@ import grpc.aio
 
 Pairs = Iterable[tuple[str, Any]]
 _OK: Final = grpc.StatusCode.OK
+# The statuses that a client can arrive at without hearing from the server.
+_CLIENTS_OWN: Final = (
+    grpc.StatusCode.CANCELLED,
+    grpc.StatusCode.DEADLINE_EXCEEDED,
+    grpc.StatusCode.UNAVAILABLE,
+)
 
 
 @dataclass
@@ -34,8 +40,11 @@ class _Pipe:
     def __init__(self) -> None:
         self._messages: deque[Any] = deque()
         self._arrived = asyncio.Event()
+        self.is_lossy = False
 
     def put(self, message: Any) -> None:
+        if self.is_lossy and message is not grpc.aio.EOF:
+            return
         self._messages.append(message)
         self._arrived.set()
 
@@ -61,7 +70,7 @@ class _Call:
 
     def end(self, code: grpc.StatusCode, details: str = "", trailing: Pairs | None = None) -> None:
         """End the call with a status, unless it has one."""
-        if self.ended.done():
+        if self.ended.done() or (self.responses.is_lossy and code not in _CLIENTS_OWN):
             return
         self.details = details
         self.trailing = self.trailing if trailing is None else trailing
@@ -184,6 +193,22 @@ class InMemoryChannel:
         self._loop = asyncio.get_running_loop()
         self._open: dict[_Call, asyncio.Task[None]] = {}
         self._is_cut = False
+        self._unheard: list[tuple[_Call, asyncio.Task[None]]] | None = None
+
+    def lose_replies(self, seconds: float) -> None:
+        """Deliver requests but no replies for this time. Then the connection breaks."""
+        if self._unheard is None:
+            self._unheard = list(self._open.items())
+            for call in self._open:
+                call.responses.is_lossy = True
+            self._loop.call_later(seconds, self._break, context=self._context)
+
+    def _break(self) -> None:
+        unheard, self._unheard = self._unheard or [], None
+        if not self._is_cut:
+            for call, serving in unheard:
+                serving.cancel()
+                call.end(grpc.StatusCode.UNAVAILABLE, "Connection reset by peer")
 
     def cut(self) -> None:
         """End all calls for the server. This side, whose process is dead, hears nothing more."""
@@ -240,6 +265,9 @@ class InMemoryChannel:
             return None
         serving = self._loop.create_task(_run(method, call), context=self._context)
         self._open[call] = serving
+        if self._unheard is not None:
+            call.responses.is_lossy = True
+            self._unheard.append((call, serving))
         serving.add_done_callback(lambda _: self._open.pop(call, None))
         return serving
 

@@ -163,16 +163,20 @@ class VirtualTime:
             events = self._poll(patience_s)
             if events:
                 return events
-        if self._quiet:
-            waiting, self._quiet = self._quiet, []
-            for one in waiting:
-                if not one.done():
-                    one.set_result(None)
+        if self._wake_waiters():
             return []
         if timeout_s is None:
             return self._poll(None)
         self._jump(timeout_s)
         return []
+
+    def _wake_waiters(self) -> bool:
+        """Wake what waits for the event loop to be idle. Return False if there is nothing."""
+        waiting, self._quiet = self._quiet, []
+        for one in waiting:
+            if not one.done():
+                one.set_result(None)
+        return bool(waiting)
 
     def _patience_s(self) -> float:
         if self._threads > 0:  # less if a thread that nobody has announced is waiting

@@ -41,7 +41,7 @@ _numbers = itertools.count(1)
 Connect = Callable[[str], InMemoryChannel]
 
 
-class _Runner(RegistryRunner):
+class MortalRunner(RegistryRunner):
     """A runner whose handlers end with the life of their worker."""
 
     def __init__(
@@ -65,13 +65,19 @@ class _Runner(RegistryRunner):
     async def _run(self, held: HeldTask, services: ContextServices) -> Outcome:
         handler = self.handler_of(held)
         if handler is None or handler.is_async:
-            return await in_task(super().run(held, services))  # a task that has this life
-        loop = cast(asyncio.AbstractEventLoop, ThreadLoop(services.loop, self._time))
+            return await in_task(self._start(held, services))  # a task that has this life
+        loop = cast(asyncio.AbstractEventLoop, self._thread_loop(services.loop))
         self._time.thread_works()
         try:
-            return await super().run(held, replace(services, loop=loop))
+            return await self._start(held, replace(services, loop=loop))
         finally:
             self._time.thread_rests()
+
+    async def _start(self, held: HeldTask, services: ContextServices) -> Outcome:
+        return await super().run(held, services)
+
+    def _thread_loop(self, loop: asyncio.AbstractEventLoop) -> ThreadLoop:
+        return ThreadLoop(loop, self._time)
 
 
 class Process:
@@ -116,9 +122,12 @@ class Process:
                 slots=config.slots,
             ) as self.client:
                 await self.client.open_session()
-                runner = _Runner(self._fleet, self.life, self.client, self._pass_point)
+                runner = self._new_runner(self.client)
                 self._worker = Worker(self._exposed(self.client), runner, config)
                 await self._worker.run()
+
+    def _new_runner(self, client: Client) -> MortalRunner:
+        return MortalRunner(self._fleet, self.life, client, self._pass_point)
 
     def _connect(self) -> Any:
         channel = self._fleet.connect(self._config.name)
@@ -178,7 +187,7 @@ class Fleet:
         self._stopping = False
         self._dead: list[asyncio.Task[None]] = []  # what is left of crashed workers
         self._sessions: set[asyncio.Task[None]] = set()
-        self.processes = [Process(self, name) for name in _names(config.name, count)]
+        self.processes = [self._new_process(name) for name in _names(config.name, count)]
 
     async def stop(self) -> None:
         """See `Workers.stop`."""
@@ -220,14 +229,23 @@ class Fleet:
     def _crash(self, process: Process) -> None:
         process.crash()
         self._dead.append(process.running)
-        if process.client is not None and process.client.session_id:
-            ending = self._session_runs_out(process.client.session_id)
-            task = asyncio.get_running_loop().create_task(ending)
-            self._sessions.add(task)
-            task.add_done_callback(self._sessions.discard)
+        self._expire_session(process)
         if not self._stopping:
             place = self.processes.index(process)
-            self.processes[place] = Process(self, process.name)
+            self.processes[place] = self._new_process(process.name)
+
+    def _new_process(self, name: str) -> Process:
+        return Process(self, name)
+
+    def _expire_session(self, process: Process) -> asyncio.Task[None] | None:
+        """Start the task that ends the session of a worker that has fallen silent."""
+        if process.client is None or not process.client.session_id:
+            return None
+        ending = self._session_runs_out(process.client.session_id)
+        task = asyncio.get_running_loop().create_task(ending)
+        self._sessions.add(task)
+        task.add_done_callback(self._sessions.discard)
+        return task
 
     async def _session_runs_out(self, session_id: int) -> None:
         await asyncio.sleep(_USUAL_SESSION_S)

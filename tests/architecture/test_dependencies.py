@@ -58,6 +58,7 @@ OPTIONAL = {
     "pytest": {"coord.pytest_plugin", "chaos.testing"},
     "pytest-asyncio": {"coord.pytest_plugin"},
     "resvg-py": {"chaos.report.png"},
+    "time-machine": {"coord.testing.exploring.dates"},
 }
 
 

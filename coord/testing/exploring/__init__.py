@@ -1,0 +1,1 @@
+"""The search for faults under which a scenario fails: see `coord.testing.explore`."""

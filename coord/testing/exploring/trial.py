@@ -1,0 +1,229 @@
+"""One run of a scenario under a schedule, and its verdict."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from typing import Any, Final, cast
+
+from agentnode.base.outcome import Done, Unhandled
+from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
+from agentnode.handler.registry import Registry
+from coord.client import Client, CoordError, Task, TaskState, WorkflowState
+from coord.testing.cluster import LocalCluster
+from coord.testing.exploring import dates
+from coord.testing.exploring.faults import Fault, Kind, Point, Schedule
+from coord.testing.exploring.freezing import LONGEST_FREEZE_S
+from coord.testing.exploring.injection import Injector, Strike
+from coord.testing.exploring.places import waiting_place
+
+Scenario = Callable[[LocalCluster], Awaitable[object]]
+
+WARNINGS: Final = "warnings"  # `without=` takes this as well as the kinds of faults
+_SHOWN_RUNS: Final = 5
+_UNWIND_S: Final = 60
+# The faults after which an attempt can fail through no mistake of the program.
+_COSTLY: Final = frozenset({Kind.FAIL, Kind.SLOW, Kind.DELAY, Kind.LEADER, Kind.LOST_REPLY})
+
+
+@dataclass(frozen=True)
+class Setup:
+    """What all runs of one search share. `scans` caches the warnings about each handler."""
+
+    scenario: Scenario
+    seed: int
+    deploy: Registry | None
+    without: frozenset[str]
+    scans: dict[object, list[str]] = field(default_factory=dict)
+
+
+@dataclass
+class Trial:
+    """What happened in a run. `spare` has the attempts that each task had left in the end, and
+    `ends` has `Freeze.ends` for each freeze."""
+
+    schedule: Schedule
+    points: list[Point]
+    strikes: list[Strike]
+    error: BaseException | None = None
+    spare: dict[str, int] = field(default_factory=dict)
+    ends: dict[Fault, int] = field(default_factory=dict)
+    elapsed_ms: int = 0
+    jumps: int = 0
+    can_deploy: bool = False
+
+    @property
+    def is_complete(self) -> bool:
+        """True if the run has reached the points of all its faults."""
+        return len(self.strikes) == sum(bool(one.spot) for one in self.schedule)
+
+
+class _Watchdog:
+    """Decides that a scenario is stuck. It counts virtual time and work, never real time, so its
+    verdict can be repeated. A run with faults is compared with the one without."""
+
+    def __init__(self, injector: Injector, baseline: Trial | None) -> None:
+        self.stuck: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.jumps = 0
+        self._injector, self._is_baseline = injector, baseline is None
+        self._idle_ms, self._busy_ms = 365 * dates.DAY_MS, 3_600_000
+        self._most_jumps, self._most_points = 20_000, 50_000
+        self._unplanned = self._planned_ms = 0
+        if baseline is not None:
+            self._idle_ms = min(self._idle_ms, 40 * dates.DAY_MS + baseline.elapsed_ms)
+            self._busy_ms = baseline.elapsed_ms + 5 * LONGEST_FREEZE_S * 1_000
+            self._most_jumps = 2_000 + 3 * baseline.jumps
+            self._most_points += 10 * len(baseline.points)
+
+    def jumped(self) -> None:
+        cluster = self._injector.cluster
+        self.jumps += 1
+        if cluster._serial_time.is_advancing:
+            self._planned_ms = cluster._elapsed_ms
+            if self._is_baseline:
+                return
+        self._unplanned += 1
+        # A handler that hangs sends heartbeats, so it could not be simulated for a year.
+        is_busy = self._unplanned > self._most_jumps and cluster._elapsed_ms > self._busy_ms
+        if is_busy or cluster._elapsed_ms - self._planned_ms > self._idle_ms:
+            self._give_up()
+
+    def passed_point(self) -> None:
+        if len(self._injector.points) > self._most_points:
+            self._give_up()
+
+    def _give_up(self) -> None:
+        if not self.stuck.done():
+            self.stuck.set_result(None)
+
+
+async def run_trial(setup: Setup, schedule: Schedule, baseline: Trial | None) -> Trial:
+    """Run the scenario once. `baseline` is its run without faults."""
+    injector = Injector(setup.seed, schedule, setup.deploy)
+    trial = Trial(schedule, injector.points, injector.strikes)
+    try:
+        async with injector.cluster as cluster:
+            with ExitStack() as stack:
+                stack.callback(injector.close)
+                watchdog = _Watchdog(injector, baseline)
+                injector.on_point = watchdog.passed_point
+                listeners = cluster._serial_time.on_jump
+                stack.callback(listeners.clear)
+                listeners.append(watchdog.jumped)
+                if Kind.DATE not in setup.without:
+                    listeners.append(stack.enter_context(dates.following(lambda: cluster.now)))
+                await _run(setup, injector, watchdog, trial)
+                if trial.error and baseline and await _has_exhausted_a_task(injector, baseline):
+                    trial.error = None
+    finally:
+        injector.release_loop()
+    trial.spare = {one.actor: one.spare for one in injector.attempts}
+    trial.ends = {fault: freeze.ends for fault, freeze in injector.freezes.items()}
+    trial.strikes = [
+        one._replace(text=one.text + freeze.woke)
+        if (freeze := injector.freezes.get(one.fault))
+        else one
+        for one in injector.strikes
+    ]
+    trial.can_deploy = setup.deploy is not None and cluster._runs_version_of(setup.deploy)
+    return trial
+
+
+async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Trial) -> None:
+    cluster = injector.cluster
+
+    async def scenario() -> BaseException | None:
+        try:
+            await setup.scenario(cluster)
+        except (KeyboardInterrupt, SystemExit, GeneratorExit):
+            raise
+        except BaseException as error:  # `pytest.fail` raises no Exception
+            return error
+        return None
+
+    running = asyncio.create_task(scenario())
+    try:
+        await asyncio.wait([running, watchdog.stuck], return_when=asyncio.FIRST_COMPLETED)
+        trial.elapsed_ms, trial.jumps = cluster._elapsed_ms, watchdog.jumps
+        if running.done() and running.result() is None:
+            await cluster.settle()
+        injector.close()
+        if running.done():
+            trial.error = await _verdict(setup, injector, running.result())
+        else:
+            place, hours = waiting_place(running.get_coro()), trial.elapsed_ms / 3_600_000
+            lines = [
+                f"the scenario is stuck: after {hours:,.1f} hours of virtual time, it still waits"
+                + (f" at {place}" if place else ""),
+                *await _explanations(cluster._client, injector),
+            ]
+            trial.error = AssertionError("\n".join(lines))
+    finally:
+        if running.cancel():
+            await asyncio.wait([running], timeout=_UNWIND_S)
+
+
+async def _verdict(
+    setup: Setup, injector: Injector, error: BaseException | None
+) -> BaseException | None:
+    """Return the scenario's error, or the first problem that the scenario has not noticed."""
+    problems = []
+    if any(isinstance(one.outcome, Unhandled) for one in injector.attempts):
+        page = await injector.cluster._client.tasks.search(parked=True, limit=_SHOWN_RUNS)
+        problems += [f"{_named(one)} is parked: {one.parked}" for one in page.tasks]
+    try:
+        injector.cluster.check_replays()
+    except AssertionError as difference:
+        problems.append(str(difference))
+    if WARNINGS not in setup.without:
+        for handler in (one.handler for one in injector.attempts if one.handler is not None):
+            # By its code, because a scenario may declare its handlers again in each run.
+            key = handler.name, getattr(handler.function, "__code__", None)
+            if key not in setup.scans:
+                setup.scans[key] = nondeterminism_warnings(cast(Any, [handler]))
+            problems += [f"unsafe code: {text}" for text in setup.scans[key]]
+        problems += [f"unsafe code: {text}" for text in injector.unsafe]
+    if error is None and problems:
+        error = AssertionError(problems[0])
+    elif error is not None and problems:
+        error.add_note(f"Also, {problems[0]}")
+    return error
+
+
+async def _explanations(client: Client, injector: Injector) -> list[str]:
+    """Return why each unfinished run does not finish."""
+    places = {one.held.claim.task_id: one.place for one in injector.attempts}
+    unfinished = [one for one in TaskState if one and not one.finished]
+    lines = []
+    try:
+        for task in await client.tasks.list(states=unfinished, limit=_SHOWN_RUNS):
+            why = task.parked and f"It is parked: {task.parked}"
+            why = why or (await client.tasks.explain(task.task_id)).summary
+            place = places.get(task.task_id)
+            lines.append(f"{_named(task)}{f', last seen at {place}' if place else ''}: {why}")
+        for run in await client.workflows.list(state=WorkflowState.RUNNING, limit=_SHOWN_RUNS):
+            why = (await client.workflows.explain(run.workflow_id)).summary
+            lines.append(f"workflow {run.workflow_id} {run.name!r}: {why}")
+    except CoordError as error:
+        lines.append(f"The cluster cannot explain why: {error}")
+    return lines
+
+
+async def _has_exhausted_a_task(injector: Injector, baseline: Trial) -> bool:
+    """Return whether the faults have cost a task more attempts or leases than it can spare. Its
+    failure is then what its options ask for, and no mistake."""
+    costs = Counter(one.actor for one in injector.attempts if one.faults & _COSTLY)
+    first = {one.actor: one for one in reversed(injector.attempts)}
+    for actor, last in {one.actor: one for one in injector.attempts}.items():
+        has_run_out = last.spare <= 0 and not isinstance(last.outcome, Done)
+        if has_run_out and costs[actor] > baseline.spare.get(actor, first[actor].spare):
+            return True
+    dead = await injector.cluster._client.tasks.list(states=[TaskState.DEAD], omit_payload=True)
+    return any(0 < one.spec.max_lost_leases <= one.lost_leases for one in dead)
+
+
+def _named(task: Task) -> str:
+    return f"task {task.task_id} {task.type!r}"

@@ -1,0 +1,249 @@
+"""What `explore` reports: the fewest faults, the call that repeats them, and misuse."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import re
+import subprocess
+import sys
+import uuid
+from datetime import datetime
+
+import pytest
+
+from agentnode import Agent, Context
+from coord.testing import explore
+from coord.testing.exploring import frontier
+from coord.testing.exploring.faults import Kind, from_text
+from tests.support import planted_faults as planted
+from tests.support.planted_faults import payment_in_a_step
+
+agent = Agent()
+CRASHES_ONLY = [one for one in Kind if one != "crash"]
+
+
+async def failure(scenario, **options) -> AssertionError:
+    with pytest.raises(AssertionError) as caught:
+        await explore(scenario, **{"seconds": 200, **options})
+    return caught.value
+
+
+def seed_of(error: BaseException) -> str:
+    return re.search(r'seed="(.*?)"', error.__notes__[-1])[1]
+
+
+def running(function, *args):
+    async def scenario(cluster):
+        cluster.work(agent)
+        await (await function.submit(*args)).result()
+
+    return scenario
+
+
+async def test_a_failure_names_the_source_line_and_the_call_that_repeats_it():
+    with pytest.raises(AssertionError) as caught:
+        await explore(payment_in_a_step, seconds=200, without=CRASHES_ONLY[:-2])
+    story, repeat = caught.value.__notes__
+    source = inspect.getsource(planted).splitlines()
+    line = source.index("    await ctx.step(charge_twice)") + 1
+    assert story == (
+        "The scenario fails under this fault:\n"
+        "  1. At 0 s, the worker crashes after step 'charge_twice' has run, before its outcome is"
+        f" recorded, in task t1 'bill' (tests/support/planted_faults.py:{line})."
+    )
+    expression = repeat.removeprefix("Repeat it with: await ")
+    with pytest.raises(AssertionError) as again:
+        await eval(expression)  # noqa: S307
+    assert again.value.__notes__ == [story, repeat]
+
+
+@pytest.mark.slow
+async def test_faults_are_combined_and_those_that_do_not_matter_are_removed(monkeypatch):
+    monkeypatch.setattr(frontier, "_WEIGHT_OF_ANOTHER_FAULT", 1_000_000)  # longest first
+    lengths = []
+    extend = frontier.Frontier.pop
+
+    def pop(self):
+        lengths.append(len(schedule := extend(self)))
+        return schedule
+
+    monkeypatch.setattr(frontier.Frontier, "pop", pop)
+    error = await failure(planted.tolerates_one_repeat, without=CRASHES_ONLY, seed=1)
+    assert lengths[-1] == 3
+    assert len(from_text(seed_of(error))[1]) == 2
+    assert error.__notes__[0].count("crashes after step 'charge_twice'") == 2
+
+
+REPEAT = """
+import asyncio, sys
+from coord.testing import explore
+from tests.support.planted_faults import *
+
+async def main():
+    try:
+        {expression}
+    except AssertionError as error:
+        print(*error.__notes__, sep="\\n", file=sys.stderr)
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "scenario", [planted.write_without_fence_in_thread, planted.tolerates_one_repeat]
+)
+async def test_the_expression_repeats_the_failure_in_another_process(scenario):
+    notes = (await failure(scenario, without=["date"])).__notes__
+    expression = re.sub(r".*?\(\w+", f"await explore({scenario.__name__}", notes[-1], count=1)
+    done = await asyncio.to_thread(
+        subprocess.run,
+        [sys.executable, "-c", REPEAT.format(expression=expression)],
+        env={**os.environ, "PYTHONHASHSEED": "4711"},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert done.stderr.endswith(f"{notes[0]}\nRepeat it with: {expression}\n")
+
+
+async def test_a_seed_passes_after_the_fix_unless_its_point_is_gone():
+    seed = seed_of(await failure(payment_in_a_step, without=CRASHES_ONLY))
+    assert await explore(planted.tolerates_one_repeat, seed=seed) == 2
+    with pytest.raises(ValueError, match="never reached the point"):
+        await explore(planted.swallowed_error, seed=seed)
+
+
+@agent.task()
+async def waits(ctx: Context) -> None:
+    await ctx.wait("approval")
+
+
+@agent.task()
+async def hangs(ctx: Context) -> None:
+    await ctx.step(lambda: None)
+    if ctx.attempt > 1:
+        await asyncio.Event().wait()
+
+
+@pytest.mark.slow
+async def test_a_stuck_scenario_is_explained():
+    error = await failure(running(waits))
+    assert re.search(r"is stuck: .* it still waits at .*test_reports.py:\d+\n", str(error))
+    assert re.search(r"task t1 'waits'.*approval", str(error))
+    assert error.__notes__[0] == "The scenario fails without any fault."
+
+
+@pytest.mark.slow
+async def test_a_handler_that_hangs_with_its_lease_is_stuck():
+    error = await failure(running(hangs), without=CRASHES_ONLY)
+    assert "the scenario is stuck" in str(error)
+    assert "task t1 'hangs'" in str(error)
+
+
+@pytest.mark.slow
+async def test_a_parked_run_is_reported_even_if_the_scenario_does_not_wait_for_it():
+    async def scenario(cluster):
+        cluster.work(planted.agent)
+        await planted.order.submit()
+        await cluster.advance(minutes=5)
+
+    others = [one for one in Kind if one != "deploy"]
+    error = await failure(scenario, deploy=planted.next_agent, without=others)
+    assert str(error).startswith("task t1 'order' is parked: ")
+    assert "deploy=" in error.__notes__[-1]
+
+
+@agent.task()
+async def dated(ctx: Context) -> None:
+    await ctx.step(str, f"Today is {datetime.now()}")
+
+
+@agent.task()
+async def unrepeatable(ctx: Context) -> None:
+    await ctx.step(str, uuid.uuid4().hex)
+
+
+@agent.task()
+async def submits(ctx: Context) -> None:
+    await waits.submit()
+    await ctx.step(lambda: None)
+
+
+async def test_warnings_about_unsafe_code_are_failures():
+    assert "calls datetime.now() outside a step" in str(await failure(running(dated)))
+    error = await failure(running(submits), without=CRASHES_ONLY)
+    assert "unsafe code: task 'submits': an interrupted handler submits" in str(error)
+
+
+async def test_a_replay_that_differs_is_a_failure():
+    error = await failure(running(unrepeatable), without=[*CRASHES_ONLY, "warnings"])
+    assert "after a restart, task t1 (unrepeatable) observed" in str(error)
+
+
+async def test_a_scenario_that_keeps_its_state_is_rejected():
+    runs = []
+
+    async def accumulates(cluster):
+        await running(unrepeatable)(cluster)
+        runs.append(1)
+        assert len(runs) == 1
+
+    async def skips_its_work(cluster):
+        await running(unrepeatable if runs else hangs)(cluster)
+        runs.clear()
+
+    with pytest.raises(ValueError, match=r"fails when it runs again\. Reset all state"):
+        await explore(accumulates, without=["warnings"])
+    with pytest.raises(ValueError, match=r"is not deterministic: .* 1 times in one run and 0"):
+        await explore(skips_its_work, without=["warnings"])
+
+
+async def test_a_failure_that_does_not_repeat_says_so():
+    failed = []
+
+    async def scenario(cluster):
+        await running(unrepeatable)(cluster)
+        if cluster.crashes and not failed:
+            failed.append(True)
+            raise KeyError("once")
+
+    with pytest.raises(KeyError) as caught:
+        await explore(scenario, seconds=200, without=[*CRASHES_ONLY, "warnings"])
+    assert any("did not fail again" in note for note in caught.value.__notes__)
+
+
+async def test_a_search_that_runs_out_of_time_says_what_it_has_not_tried(capsys):
+    assert await explore(payment_in_a_step, seconds=1e-6) == 1
+    assert re.search(r"; 0 of \d+ single faults. Raise seconds=", capsys.readouterr().err)
+
+
+async def test_the_date_is_never_left_out_silently(monkeypatch):
+    monkeypatch.setitem(sys.modules, "time_machine", None)
+    with pytest.raises(ImportError, match=r"coord-store\[testing\]"):
+        await explore(payment_in_a_step)
+    await failure(payment_in_a_step, without=CRASHES_ONLY)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"without": ["crashes"]}, "'crashes' is no kind of fault. Choose from crash, freeze"),
+        ({"without": "crash"}, "must be a list"),
+        ({"seconds": 0}, "seconds must be a number above 0"),
+        ({"seed": "0 crash"}, "the text that a failure shows"),
+        ({"seed": "0 deploy@12345678.1"}, "pass the new agent"),
+        ({"deploy": "v2"}, "takes the Agent with the new code"),
+        ({"deploy": agent}, "shares no task"),
+    ],
+)
+async def test_bad_arguments(options, message):
+    with pytest.raises((ValueError, TypeError), match=message):
+        await explore(payment_in_a_step, **options)
+
+
+async def test_a_scenario_needs_a_worker():
+    with pytest.raises(ValueError, match="no worker did anything"):
+        await explore(lambda cluster: cluster.settle())
