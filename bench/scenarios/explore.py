@@ -11,6 +11,7 @@ from agentnode import Agent, Context, TaskContext
 from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
+from coord.testing import LocalCluster, explore
 
 NAME = "explore"
 ASYNC = "ten steps, async handler"
@@ -37,8 +38,6 @@ def _in_thread(ctx: TaskContext, total: int) -> int:
 
 async def measure(seconds: float) -> Mapping[str, Metrics]:
     """Search each of two correct programs for this time."""
-    from coord.testing import LocalCluster, explore
-
     rows = {}
     for row, handler in ((ASYNC, _in_coroutine), (PLAIN, _in_thread)):
         agent = Agent()

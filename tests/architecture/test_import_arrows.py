@@ -312,6 +312,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.storage.values",
         "coord.storage.wal",
     ),
+    "bench.scenarios.explore": ("agentnode", "coord.testing"),
     "bench.state": (
         "coord.security.channels",
         "coord.localcluster",

@@ -5,11 +5,13 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from datetime import timedelta
 from typing import Final
 
 from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
 from coord.client.name_lists import name_list
+from coord.common.durations import to_seconds
 from coord.testing.cluster import LocalCluster
 from coord.testing.exploring import dates, report
 from coord.testing.exploring.faults import Kind, Schedule, from_text
@@ -26,7 +28,7 @@ _EARLIER_VISITS: Final = 3
 async def explore(
     scenario: Callable[[LocalCluster], Awaitable[object]],
     *,
-    seconds: float = 30,
+    seconds: float | timedelta = 30,
     seed: int | str = 0,
     deploy: Agent | Registry | None = None,
     without: Iterable[str] = (),
@@ -51,8 +53,10 @@ async def explore(
     caller = sys._getframe(1)
     names = {**caller.f_globals, **caller.f_locals}
     number, schedule = from_text(seed) if isinstance(seed, str) else (seed, None)
-    setup = _checked(scenario, seconds, number, deploy, without)
-    search = _Search(setup, report.Progress(seconds))
+    setup = _checked(scenario, number, deploy, without)
+    if not isinstance(seconds, int | float | timedelta) or not to_seconds(seconds) > 0:
+        raise ValueError(f"seconds must be a number above 0, not {seconds!r}")
+    search = _Search(setup, report.Progress(to_seconds(seconds)))
     failed = await (search.run() if schedule is None else search.repeat(schedule))
     if failed is None or failed.error is None:
         return search.progress.schedules
@@ -63,15 +67,12 @@ async def explore(
 
 def _checked(
     scenario: Callable[[LocalCluster], Awaitable[object]],
-    seconds: float,
     seed: int,
     deploy: Agent | Registry | None,
     without: Iterable[str],
 ) -> Setup:
     if not callable(scenario):
         raise TypeError("explore takes an async function: pass `scenario`, without calling it")
-    if not isinstance(seconds, int | float) or not seconds > 0:
-        raise ValueError(f"seconds must be a number above 0, not {seconds!r}")
     if type(seed) is not int:
         raise TypeError(f"seed must be a number, or the text that a failure shows, not {seed!r}")
     if not isinstance(deploy, Agent | Registry | None):

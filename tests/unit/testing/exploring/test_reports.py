@@ -222,7 +222,7 @@ async def test_a_search_that_runs_out_of_time_says_what_it_has_not_tried(capsys)
 
 async def test_the_date_is_never_left_out_silently(monkeypatch):
     monkeypatch.setitem(sys.modules, "time_machine", None)
-    with pytest.raises(ImportError, match=r"coord-store\[testing\]"):
+    with pytest.raises(ImportError, match=r"pip install .time-machine"):
         await explore(payment_in_a_step)
     await failure(payment_in_a_step, without=CRASHES_ONLY)
 
