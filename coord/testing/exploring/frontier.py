@@ -18,12 +18,20 @@ from typing import Final
 from coord.testing.exploring.faults import WAKE_AFTER_SUCCESSOR, Fault, Form, Kind, Schedule
 from coord.testing.exploring.trial import Trial
 
-_MOST_FAULTS: Final = 3  # not counting the date
+_MOST_FAULTS: Final = 3
 _MOST_EXTENSIONS: Final = 400  # of one schedule that has a fault
 _MOST_WAITING: Final = 100_000
-_WEIGHTS: Final = {Kind.CRASH: 6, Kind.FAIL: 5, Kind.DEPLOY: 4, Kind.REORDER: 2, Kind.FREEZE: 2}
+_WEIGHTS: Final = {
+    Kind.CRASH: 6,
+    Kind.DATE: 6,
+    Kind.FAIL: 5,
+    Kind.DEPLOY: 4,
+    Kind.REORDER: 2,
+    Kind.FREEZE: 2,
+}
 _WEIGHT_OF_ANOTHER_FAULT: Final = 0.004
 _COMMON: Final = frozenset({Kind.CRASH, Kind.FAIL, Kind.DEPLOY, Kind.REORDER})
+_VARIED_EARLY: Final = frozenset({Kind.CRASH, Kind.FAIL, Kind.FREEZE, Kind.DATE})
 _ONCE: Final = frozenset({Kind.DEPLOY, Kind.LEADER, Kind.LOST_REPLY})  # in one schedule
 _COMBINATIONS: Final = math.inf
 
@@ -97,10 +105,10 @@ class Frontier:
                 longest = last._replace(form=Form(Kind.FREEZE, trial.ends[last]))
                 variants.append((*trial.schedule[:-1], longest))
         for schedule in variants:
-            if self._current[0] == _COMBINATIONS:
+            if self._current[0] != _COMBINATIONS and schedule[0].form.kind in _VARIED_EARLY:
+                self._push((self._current[0] + 1, 2 + self._random.random()), schedule)
+            elif len(trial.schedule) < _MOST_FAULTS or schedule[-1].form.kind is Kind.FREEZE:
                 self._push_combination(schedule)
-            else:
-                self._push((self._current[0], 2 + self._random.random()), schedule)
 
     def _push_combination(self, schedule: Schedule) -> None:
         """Waiting times with an exponential distribution make the next schedule a weighted draw."""

@@ -146,7 +146,8 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
 
     running = asyncio.create_task(scenario())
     try:
-        await asyncio.wait([running, watchdog.stuck], return_when=asyncio.FIRST_COMPLETED)
+        ends: list[asyncio.Future[Any]] = [running, watchdog.stuck]
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         trial.elapsed_ms, trial.jumps = cluster._elapsed_ms, watchdog.jumps
         if running.done() and running.result() is None:
             await cluster.settle()

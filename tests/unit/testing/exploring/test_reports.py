@@ -51,7 +51,7 @@ async def test_a_failure_names_the_source_line_and_the_call_that_repeats_it():
     assert story == (
         "The scenario fails under this fault:\n"
         "  1. At 0 s, the worker crashes after step 'charge_twice' has run, before its outcome is"
-        f" recorded, in task t1 'bill' (tests/support/planted_faults.py:{line})."
+        f" recorded, in task t2 'bill' (tests/support/planted_faults.py:{line})."
     )
     expression = repeat.removeprefix("Repeat it with: await ")
     with pytest.raises(AssertionError) as again:
@@ -132,7 +132,7 @@ async def hangs(ctx: Context) -> None:
 async def test_a_stuck_scenario_is_explained():
     error = await failure(running(waits))
     assert re.search(r"is stuck: .* it still waits at .*test_reports.py:\d+\n", str(error))
-    assert re.search(r"task t1 'waits'.*approval", str(error))
+    assert re.search(r"task t2 'waits'.*approval", str(error))
     assert error.__notes__[0] == "The scenario fails without any fault."
 
 
@@ -140,7 +140,7 @@ async def test_a_stuck_scenario_is_explained():
 async def test_a_handler_that_hangs_with_its_lease_is_stuck():
     error = await failure(running(hangs), without=CRASHES_ONLY)
     assert "the scenario is stuck" in str(error)
-    assert "task t1 'hangs'" in str(error)
+    assert "task t2 'hangs'" in str(error)
 
 
 @pytest.mark.slow
@@ -152,7 +152,7 @@ async def test_a_parked_run_is_reported_even_if_the_scenario_does_not_wait_for_i
 
     others = [one for one in Kind if one != "deploy"]
     error = await failure(scenario, deploy=planted.next_agent, without=others)
-    assert str(error).startswith("task t1 'order' is parked: ")
+    assert str(error).startswith("task t2 'order' is parked: ")
     assert "deploy=" in error.__notes__[-1]
 
 
@@ -180,7 +180,7 @@ async def test_warnings_about_unsafe_code_are_failures():
 
 async def test_a_replay_that_differs_is_a_failure():
     error = await failure(running(unrepeatable), without=[*CRASHES_ONLY, "warnings"])
-    assert "after a restart, task t1 (unrepeatable) observed" in str(error)
+    assert "after a restart, task t2 (unrepeatable) observed" in str(error)
 
 
 async def test_a_scenario_that_keeps_its_state_is_rejected():
