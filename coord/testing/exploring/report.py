@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from types import ModuleType
 
 from agentnode.base.logs import load_structlog
 from coord.testing.everywhere import PROGRESS_PERIOD_S, uncaptured
@@ -77,6 +78,13 @@ def expression(setup: Setup, trial: Trial, deploy: object, names: Mapping[str, o
 
     def name_of(value: object, default: str) -> str:
         known = [name for name, one in names.items() if one is value and name.isidentifier()]
+        modules = {name: one for name, one in names.items() if isinstance(one, ModuleType)}
+        known += [
+            f"{name}.{attribute}"
+            for name, module in modules.items()
+            for attribute, one in vars(module).items()
+            if one is value and name.isidentifier()
+        ]
         return default if default in known or not known else known[0]
 
     own_name = str(getattr(setup.scenario, "__name__", ""))

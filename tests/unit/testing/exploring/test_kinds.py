@@ -22,7 +22,7 @@ MISTAKES = [
     ("leader", planted.outage_as_missing_key),
     ("fail", planted.swallowed_error),
     ("slow", planted.timeout_as_failure),
-    ("reorder", planted.ties_in_starting_order),
+    ("reorder", planted.fast_steps_in_starting_order),
     ("delay", planted.last_signal_as_newest),
     ("date", planted.quota_by_date),
     ("deploy", planted.edit_before_a_commitment),
