@@ -72,6 +72,7 @@ nav:
           - guides/cli.md
           - guides/client.md
           - guides/http.md
+          - guides/typescript.md
           - guides/webhooks.md
       - Examples:
           - guides/examples.md
@@ -145,6 +146,7 @@ nav:
           - reference/client.md
           - reference/client-conventions.md
           - reference/http.md
+          - reference/typescript.md
           - reference/webhooks.md
           - reference/dashboard.md
           - reference/errors.md

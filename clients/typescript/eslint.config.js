@@ -1,0 +1,8 @@
+import tseslint from "typescript-eslint";
+
+export default [
+  { ignores: ["dist"] },
+  ...tseslint.configs.recommended,
+  ...tseslint.configs.recommendedTypeChecked.map((config) => ({ ...config, files: ["**/*.ts"] })),
+  { files: ["**/*.ts"], languageOptions: { parserOptions: { projectService: true } } },
+];

@@ -1,0 +1,94 @@
+/** The client: submits tasks, and uses locks and keys. */
+
+import { upload } from "./blobs.js";
+import type { Context } from "./context.js";
+import { type Access, type ClientOptions, accessOf } from "./credentials.js";
+import { type Lock, acquire } from "./lock.js";
+import * as pb from "./protocol.js";
+import { Run } from "./run.js";
+import { Sessions } from "./session.js";
+import { type Task, type TaskOptions, submission } from "./task.js";
+import { Transport } from "./transport.js";
+import type { Init } from "./wire.js";
+
+interface WriteOptions {
+  /** Write only while this lock or task is still held. Otherwise the reason is `STALE_FENCING_TOKEN`. */
+  fence?: Lock | Context;
+  /** Write only if the key has this revision. 0n means that it must not exist. */
+  ifRevision?: bigint;
+}
+
+export class Client {
+  /** @internal */
+  readonly access: () => Access; // a function, so that logging a client does not show its token
+  readonly #sessions: Sessions;
+  readonly #locks = new Set<Lock>();
+
+  /** Connects when the first request is made. */
+  constructor(options: ClientOptions = {}) {
+    const access = accessOf(options);
+    this.access = () => access;
+    this.#sessions = new Sessions(new Transport(access, options.timeoutMs ?? 30_000), { ttlMs: 60_000 });
+  }
+
+  /** Submits a task. A repeated `idempotencyKey` returns the first run. */
+  async submit<In, Out>(
+    task: Task<In, Out>,
+    input: NoInfer<In>,
+    options: TaskOptions & { idempotencyKey?: string } = {},
+  ): Promise<Run<Out>> {
+    const spec = submission(task, input, options);
+    spec.payload = await upload(this.#sessions, spec.payload, { queue: spec.queue });
+    const { tasks } = await this.#sessions.write(pb.Submit, { tasks: [spec] });
+    return this.run(tasks[0]?.taskId ?? "");
+  }
+
+  /** Returns the handle of an existing task. */
+  run<Out = unknown>(taskId: string): Run<Out> {
+    return new Run(this.#sessions, taskId);
+  }
+
+  /** Waits for a lock, by default indefinitely. If this process dies, it is free after `ttlMs`. */
+  async lock(
+    name: string,
+    { waitMs = Infinity, ttlMs = 15_000 }: { waitMs?: number; ttlMs?: number } = {},
+  ): Promise<Lock> {
+    const lock = await acquire(this.#sessions.transport, name, waitMs, ttlMs);
+    if (!lock.abortSignal.aborted) this.#locks.add(lock);
+    lock.abortSignal.addEventListener("abort", () => this.#locks.delete(lock));
+    return lock;
+  }
+
+  async get(key: string): Promise<{ value: Buffer; revision: bigint } | undefined> {
+    const [found] = (await this.#sessions.transport.call(pb.Range, { key: Buffer.from(key) })).kvs;
+    return found && { value: Buffer.from(found.value), revision: found.modRevision };
+  }
+
+  /** Returns false if `ifRevision` did not match. */
+  async put(key: string, value: string | Uint8Array, options: WriteOptions = {}): Promise<boolean> {
+    return this.#change(key, { requestPut: { key: Buffer.from(key), value: Buffer.from(value) } }, options);
+  }
+
+  /** Returns false if `ifRevision` did not match. */
+  async delete(key: string, options: WriteOptions = {}): Promise<boolean> {
+    return this.#change(key, { requestDeleteRange: { key: Buffer.from(key) } }, options);
+  }
+
+  /** Releases the client's locks and disconnects, so that the process can exit. */
+  async close(): Promise<void> {
+    await Promise.all([this.#sessions.close(), ...[...this.#locks].map((lock) => lock.release())]);
+    this.#sessions.transport.close();
+  }
+
+  async #change(
+    key: string,
+    operation: Init<typeof pb.RequestOp>,
+    { fence, ifRevision }: WriteOptions,
+  ): Promise<boolean> {
+    const compare =
+      ifRevision === undefined ? [] : [{ key: Buffer.from(key), target: pb.COMPARE_MOD, modRevision: ifRevision }];
+    const txn = { compare, success: [operation] };
+    if (!fence) return (await this.#sessions.write(pb.Txn, txn)).succeeded;
+    return (await this.#sessions.write(pb.FencedTxn, { fences: [fence], txn })).txn?.succeeded ?? false;
+  }
+}

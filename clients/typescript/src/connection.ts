@@ -1,0 +1,202 @@
+/** A connection to one node. All calls share one stream, and concurrent ones share a message. */
+
+import * as grpc from "@grpc/grpc-js";
+import { type Access, certificateWith, fingerprintIn } from "./credentials.js";
+import { CoordError } from "./errors.js";
+import * as pb from "./protocol.js";
+import { type Decoded, EMPTY, type Init, type Message, decode, encode } from "./wire.js";
+
+const TICK_MS = 250;
+const MAX_BATCH_BYTES = 1 << 20;
+const { UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED, INTERNAL, UNKNOWN } = grpc.status;
+const BROKEN: number[] = [UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED, INTERNAL, UNKNOWN];
+
+export function failureFrom({
+  code,
+  message,
+  details,
+}: {
+  code: number;
+  message: string;
+  details: Buffer;
+}): CoordError {
+  const found = decode(pb.Status, details).details.find((one) => one.typeUrl.endsWith("/google.rpc.ErrorInfo"));
+  if (found) {
+    const { reason, metadata } = decode(pb.ErrorInfo, found.value);
+    return new CoordError(reason, metadata.message ?? message, metadata, metadata.definite === "true");
+  }
+  if (BROKEN.includes(code)) return new CoordError("UNREACHABLE", message, {}, false);
+  return new CoordError(grpc.status[code] ?? "INTERNAL", message);
+}
+
+function errorFrom({ code, details, metadata }: grpc.StatusObject): CoordError {
+  const status = metadata.get("grpc-status-details-bin")[0] as Buffer | undefined;
+  return failureFrom({ code, message: details, details: status ?? EMPTY });
+}
+
+interface Pending {
+  resolve: (response: Buffer) => void;
+  reject: (error: CoordError) => void;
+  dueTick: number;
+}
+
+export class Connection {
+  /** False once the connection takes no further calls. */
+  isUsable = true;
+  readonly #channel: grpc.Client;
+  readonly #metadata = new grpc.Metadata();
+  readonly #pending = new Map<number, Pending>();
+  readonly #unsent: Init<typeof pb.StreamCall>[] = [];
+  readonly #streams = new Set<{ cancel(): void }>();
+  #stream: grpc.ClientDuplexStream<Init<typeof pb.Calls.request>, unknown> | undefined;
+  #watchdog: NodeJS.Timeout | undefined;
+  #lastId = 0;
+  #tick = 0;
+  #heardTick = 0;
+
+  /** A `ca` of null accepts any certificate, and therefore sends no token. */
+  constructor(
+    readonly address: string,
+    { tls, token, namespace }: Access,
+    ca: string | null,
+    private readonly patienceMs: number,
+  ) {
+    const pem = (text: string | null) => (text ? Buffer.from(text) : null);
+    const credentials = tls
+      ? grpc.credentials.createSsl(pem(ca), pem(tls.key), pem(tls.cert), { rejectUnauthorized: ca !== null })
+      : grpc.credentials.createInsecure();
+    this.#channel = new grpc.Client(address, credentials, {
+      "grpc.use_local_subchannel_pool": 1,
+      "grpc.enable_retries": 0,
+      "grpc.enable_channelz": 0,
+      "grpc.max_receive_message_length": 64 << 20,
+      "grpc.keepalive_time_ms": 10_000,
+      ...(tls?.serverName ? { "grpc.ssl_target_name_override": tls.serverName } : {}),
+    });
+    if (token && ca !== null) this.#metadata.set("authorization", `Bearer ${token}`);
+    if (namespace) {
+      this.#metadata.set("coord-namespace", /[^ -~]/.test(namespace) ? `/${encodeURIComponent(namespace)}` : namespace);
+    }
+  }
+
+  /** Makes a call of its own, outside the shared stream. */
+  unary<Q extends Message, R extends Message>(method: pb.Method<Q, R>, request: Init<Q>): Promise<Decoded<R>> {
+    return new Promise((resolve, reject) => {
+      const call = this.#channel.makeUnaryRequest(
+        method.path,
+        (values: Init<Q>) => encode(method.request, values),
+        (data) => decode(method.response, data),
+        request,
+        this.#metadata,
+        { deadline: Date.now() + this.patienceMs },
+        (error, response) => {
+          this.#streams.delete(call);
+          if (response) resolve(response);
+          else reject(errorFrom(error as grpc.ServiceError));
+        },
+      );
+      this.#streams.add(call);
+    });
+  }
+
+  /** Opens a stream. `onEnd` is called once, however the stream ends. */
+  open<Q extends Message, R extends Message>(
+    method: pb.Method<Q, R>,
+    onMessage: (message: Decoded<R>) => void,
+    onEnd: (error: CoordError) => void,
+  ): grpc.ClientDuplexStream<Init<Q>, unknown> {
+    const stream = this.#channel.makeBidiStreamRequest(
+      method.path,
+      (values: Init<Q>) => encode(method.request, values),
+      (data) => decode(method.response, data),
+      this.#metadata,
+    );
+    this.#streams.add(stream);
+    stream.on("data", onMessage);
+    stream.on("error", () => undefined); // "status" follows
+    stream.on("status", (status: grpc.StatusObject) => {
+      this.#streams.delete(stream);
+      // Messages that have already arrived are delivered first.
+      setImmediate(onEnd, errorFrom(status.code ? status : { ...status, code: UNAVAILABLE }));
+    });
+    return stream;
+  }
+
+  call(path: string, request: Buffer, waitMs: number, metadata?: Record<string, string>): Promise<Buffer> {
+    const id = ++this.#lastId;
+    const timeoutMs = waitMs + this.patienceMs;
+    if (this.#unsent.push({ id, method: path, request, timeoutMs, metadata }) === 1) setImmediate(() => this.#flush());
+    return new Promise((resolve, reject) => {
+      this.#pending.set(id, { resolve, reject, dueTick: this.#tick + timeoutMs / TICK_MS + 1 });
+    });
+  }
+
+  close(error = new CoordError("UNREACHABLE", `the connection to ${this.address} was closed`, {}, false)): void {
+    this.isUsable = false;
+    clearInterval(this.#watchdog);
+    this.#unsent.length = 0;
+    for (const call of this.#pending.values()) call.reject(error);
+    this.#pending.clear();
+    for (const stream of this.#streams) stream.cancel();
+    this.#channel.close();
+  }
+
+  #flush(): void {
+    while (this.#unsent.length) {
+      this.#watchdog ??= setInterval(() => this.#watch(), TICK_MS).unref();
+      this.#stream ??= this.open(
+        pb.Calls,
+        (batch) => this.#receive(batch),
+        (error) => this.close(error),
+      );
+      let bytes = 0;
+      const excess = this.#unsent.findIndex((call, index) => {
+        bytes += (call.request?.length ?? 0) + 64;
+        return index > 0 && (bytes > MAX_BATCH_BYTES || index >= 1_000);
+      });
+      this.#stream.write({ calls: this.#unsent.splice(0, excess < 0 ? Infinity : excess) });
+    }
+  }
+
+  #receive({ answers, closing }: Decoded<typeof pb.Calls.response>): void {
+    this.#heardTick = this.#tick;
+    for (const { id, response, failure } of answers) {
+      const call = this.#pending.get(id);
+      this.#pending.delete(id);
+      if (failure) call?.reject(failureFrom(failure));
+      else call?.resolve(response);
+    }
+    if (closing) this.isUsable = false;
+    if (!this.isUsable && !this.#pending.size) this.close();
+  }
+
+  /**
+   * Closes the connection if a call is overdue and the node is silent. Time is counted in ticks, so
+   * an event loop that was blocked does not blame the node.
+   */
+  #watch(): void {
+    const patience = this.patienceMs / TICK_MS;
+    const isSilent = ++this.#tick - this.#heardTick > patience;
+    for (const { dueTick } of this.#pending.values()) {
+      if (this.#tick > dueTick + (isSilent ? 0 : 3 * patience)) {
+        this.close(new CoordError("UNREACHABLE", `${this.address} has stopped responding`, {}, false));
+        return;
+      }
+    }
+  }
+}
+
+/** Returns the cluster's CA certificates for a client that has only a token, or `known` ones. */
+export async function learnRoots(address: string, access: Access, known: string, patienceMs: number): Promise<string> {
+  const ask = async (ca: string | null) => {
+    const connection = new Connection(address, { ...access, token: "" }, ca, patienceMs);
+    return (await connection.unary(pb.GetRoots, {}).finally(() => connection.close())).roots.toString();
+  };
+  // Of the unverified response, only the certificate with the token's fingerprint is trusted.
+  const trusted = known || certificateWith(fingerprintIn(access.token), await ask(null));
+  if (trusted) return ask(trusted);
+  throw new CoordError(
+    "UNAUTHENTICATED",
+    `the node at ${address} belongs to a different cluster than the token: check the endpoints, or get a new token`,
+  );
+}

@@ -1,0 +1,258 @@
+/** The durable calls of a handler. Waits, approvals and children are composed of steps and waits. */
+
+import { randomBytes, randomUUID } from "node:crypto";
+import { checkSize, upload } from "./blobs.js";
+import { PermanentError, TaskFailedError, TimeoutError, hasReason } from "./errors.js";
+import type { Execution } from "./execution.js";
+import { type Role, SEPARATOR, noteKey } from "./history.js";
+import * as pb from "./protocol.js";
+import { resultOf } from "./run.js";
+import { currentScope } from "./scope.js";
+import { type Task, type TaskOptions, submission } from "./task.js";
+import { digest, duration, fromJson, fromOutcome, toJson, toOutcome } from "./values.js";
+import type { Wait } from "./waits.js";
+import { EMPTY } from "./wire.js";
+
+const MAX_LABEL = 100;
+// What would make a label look like a count, a hint or one of the SDK's own keys.
+const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
+
+export class Context {
+  readonly taskId: string;
+  /** 1 for the first attempt. Resuming after a wait is not a new attempt. */
+  readonly attempt: number;
+  /** Greater than that of every earlier lease on this task. */
+  readonly fencingToken: bigint;
+  readonly #execution: Execution;
+  readonly #counts = new Map<string, number>();
+  readonly #awaited = new Map<string, { turn: unknown; count: number }>();
+
+  /** @internal */
+  constructor(execution: Execution) {
+    this.#execution = execution;
+    ({ taskId: this.taskId, attempt: this.attempt, fencingToken: this.fencingToken } = execution.claim);
+  }
+
+  /** Fires when this worker stops running the task, as after a cancellation or a lost lease. */
+  get abortSignal(): AbortSignal {
+    return this.#execution.abortSignal;
+  }
+
+  /** Inside a step or an effect: a key that is the same whenever that call runs. */
+  get idempotencyKey(): string {
+    const step = currentScope()?.step;
+    if (!step) throw new PermanentError("ctx.idempotencyKey is only available inside ctx.step and ctx.once");
+    step.hasReadKey = true;
+    return `${this.taskId}-${digest([String(this.#execution.claim.submittedUnixMs), step.id], 32)}`;
+  }
+
+  /**
+   * Calls `fn(...args)` and records its outcome, which later executions get instead. It may run
+   * again if the worker dies before that. A replay with other arguments parks the run.
+   */
+  step<A extends unknown[], T>(name: string, fn: (...args: A) => T, ...args: A): Promise<Awaited<T>> {
+    return this.#invoke("step", name, fn, args);
+  }
+
+  /** Like `step`, but never runs twice. If the outcome was lost, it throws `UnknownOutcomeError`. */
+  once<A extends unknown[], T>(name: string, fn: (...args: A) => T, ...args: A): Promise<Awaited<T>> {
+    return this.#invoke("effect", name, fn, args);
+  }
+
+  /** Returns the time at which the run first got here, like `Date.now()`. */
+  now(name: string): Promise<number> {
+    return this.step(name, Date.now);
+  }
+
+  uuid(name: string): Promise<string> {
+    return this.step(name, () => randomUUID());
+  }
+
+  /** Sleeps without occupying a worker. */
+  async sleep(name: string, ms: number): Promise<void> {
+    const label = this.#label("sleep", name);
+    const key = `sleep#${label}`;
+    const deadline = await this.#beginWait("sleep", `sleep ${label}`, key, duration(ms, "the sleep"));
+    // A retry can repeat a sleep, which then has another deadline.
+    await this.#wait({ key: `${key}${SEPARATOR};${deadline};wait;1;1;;;;;`, deadline });
+  }
+
+  /** Returns the value of the next signal with this name. Throws `TimeoutError`. */
+  async waitFor<T = unknown>(signal: string, { timeoutMs }: { timeoutMs?: number } = {}): Promise<T> {
+    const key = this.#label("signal", signal);
+    if (signal.startsWith("$") || Buffer.byteLength(signal) > 256) {
+      throw new PermanentError("the name of a signal has at most 256 bytes, and does not begin with $");
+    }
+    const turn = currentScope();
+    const awaited = this.#awaited.get(signal) ?? { turn, count: 0 };
+    if (awaited.turn !== turn) {
+      const remedy = "Use timeoutMs instead of a race, or await the earlier promise again";
+      this.#execution.park({
+        reason: `an earlier wait for signal "${signal}" is still pending, and would consume it. ${remedy}`,
+      });
+    }
+    const ms = timeoutMs === undefined ? undefined : duration(timeoutMs, "timeoutMs");
+    this.#awaited.set(signal, awaited);
+    awaited.count++;
+    const value = await this.#wait({
+      key,
+      signal,
+      deadline: await this.#beginWait("decision", `signal ${key}`, key, ms),
+    });
+    if (!--awaited.count) this.#awaited.delete(signal);
+    if (!value) throw new TimeoutError(`signal "${signal}" did not arrive in time`);
+    return fromJson(value, `the value of signal "${signal}"`) as T;
+  }
+
+  /** Asks a person to approve some content, and returns the decision. Throws `TimeoutError`. */
+  async approval(
+    name: string,
+    content: unknown,
+    { timeoutMs, roles = [] }: { timeoutMs?: number; roles?: string[] } = {},
+  ): Promise<{ approved: boolean; by: string; reason: string }> {
+    const { journal, services } = this.#execution;
+    const label = this.#label("approval", name);
+    const key = `approve ${label}`;
+    const what = `the content of approval "${name}"`;
+    const data = checkSize(toJson(content, what), what);
+    const summary = (typeof content === "string" ? content : data.toString("utf8", 0, 800)).slice(0, 200);
+    const terms = {
+      name,
+      summary,
+      roles,
+      timeoutMs: timeoutMs === undefined ? 0 : duration(timeoutMs, "timeoutMs") || 1,
+    };
+    await this.#beginWait("decision", `approval ${label}`, key, undefined, digest([data]));
+    const { signal, deadline } = await this.#internal(noteKey(key, "requested", "wait"), async () => {
+      const stored = await upload(services.sessions, data, { taskId: this.taskId });
+      const { recorded } = await services.sessions.write(pb.RequestApproval, {
+        call: { ...journal.lease, key },
+        content: stored,
+        ...terms,
+      });
+      const { signal, detail } = recorded as pb.Entry;
+      return { signal, deadline: (JSON.parse(detail) as { ends_at_ms: number }).ends_at_ms };
+    });
+    const value = await this.#wait({ key: signal, signal, deadline: deadline || Infinity });
+    if (!value) throw new TimeoutError(`approval "${name}" timed out before it was decided`);
+    const { approved, by, reason } = JSON.parse(value.toString()) as { approved: boolean; by: string; reason: string };
+    return { approved, by, reason };
+  }
+
+  /** Runs a child task, once, and returns its result. Throws `TaskFailedError`. */
+  async call<In, Out>(name: string, task: Task<In, Out>, input: NoInfer<In>, options: TaskOptions = {}): Promise<Out> {
+    const { journal, services } = this.#execution;
+    const childId = await this.#execution.finishing(this.#submit(name, submission(task, input, options), true));
+    for (let round = 1; ; round++) {
+      await this.#wait({ key: `child ${childId} wait ${round}`, signal: `$task:${childId}`, deadline: Infinity });
+      const result = await this.#internal(`child ${childId} outcome ${round}`, async () => {
+        const inherited = this.#execution.history.inherited.get(childId);
+        if (inherited) return fromOutcome(inherited) as Buffer;
+        try {
+          return (await resultOf(services.sessions.transport, childId, 0)) ?? null;
+        } catch (error) {
+          // If an operator has retried this task since the child failed, the child runs again.
+          const request = { ...journal.lease, childId };
+          if (error instanceof TaskFailedError && (await services.sessions.write(pb.RetryChild, request)).retried)
+            return null;
+          throw error;
+        }
+      });
+      if (result) return fromJson(result, `the result of child ${childId}`) as Out;
+    }
+  }
+
+  /** Submits a task, once, that continues independently of this one. Returns its ID. */
+  async spawn<In>(name: string, task: Task<In>, input: NoInfer<In>, options: TaskOptions = {}): Promise<string> {
+    return this.#execution.finishing(this.#submit(name, submission(task, input, options), false));
+  }
+
+  /** Streams text, JSON or bytes to the readers of this task. Chunks are not recorded. */
+  emit(chunk: unknown): void {
+    if (!this.#execution.isOver) this.#execution.services.output.emit(this.#execution.claim, chunk);
+  }
+
+  /** Returns the name of a call, followed by its count from the second call on. */
+  #label(kind: string, name: string): string {
+    if (typeof name !== "string" || !name) throw new PermanentError(`the first argument of a ${kind} must be its name`);
+    const scope = currentScope();
+    if (scope?.step?.isRunning && scope.owner === this.#execution) {
+      throw new PermanentError(
+        `${kind} "${name}" is inside ${scope.step.id}, which a replay skips: move it into the handler`,
+      );
+    }
+    let label = name.replace(RESERVED, encodeURIComponent);
+    if (label.length > MAX_LABEL) label = label.slice(0, MAX_LABEL - 16) + digest([label]);
+    label = label.toWellFormed();
+    const count = (this.#counts.get(`${kind} ${label}`) ?? 0) + 1;
+    this.#counts.set(`${kind} ${label}`, count);
+    return count === 1 ? label : `${label}#${count}`;
+  }
+
+  async #invoke<A extends unknown[], T>(
+    role: "step" | "effect",
+    name: string,
+    fn: (...args: A) => T,
+    args: A,
+  ): Promise<Awaited<T>> {
+    const key = this.#label(role, name);
+    const id = `${role} ${key}`;
+    if (typeof fn !== "function") throw new PermanentError(`${id} needs a function, not the result of calling one`);
+    const encoded = args.map((one, index) => toOutcome(one, `argument ${index + 1} of ${id}`));
+    const what = role === "effect" ? `${id} took place, but its outcome` : `the outcome of ${id}`;
+    const perform = async () => toOutcome(await fn(...(encoded.map(fromOutcome) as A)), what);
+    const data = await this.#execution.call({
+      id,
+      role,
+      key,
+      perform,
+      args: args.length ? digest(encoded) : undefined,
+    });
+    return fromOutcome(data ?? EMPTY) as Awaited<T>;
+  }
+
+  async #internal<T>(key: string, action: () => Promise<T>): Promise<T> {
+    const perform = async () => toOutcome(await action(), key);
+    const [id = ""] = key.split(SEPARATOR);
+    return fromOutcome((await this.#execution.call({ id, role: "internal", key, perform })) ?? EMPTY) as T;
+  }
+
+  /** Records that a wait has begun, and returns its deadline. */
+  async #beginWait(role: Role, id: string, key: string, ms: number | undefined, args?: string): Promise<number> {
+    const perform = () => toJson(ms === undefined ? null : this.#execution.waits.now() + ms, id);
+    const data = await this.#execution.call({ id, role, args, key: noteKey(key, "pending", "wait"), perform });
+    return (fromOutcome(data ?? EMPTY) as number | null) ?? Infinity;
+  }
+
+  #wait(wait: Wait): Promise<Buffer | undefined> {
+    return this.#execution.call({ id: `wait ${wait.key}`, role: "internal", wait });
+  }
+
+  /** Draws a random idempotency key, and submits the child with it. A fork relies on these keys. */
+  async #submit(name: string, spec: ReturnType<typeof submission>, called: boolean): Promise<string> {
+    const { journal, services } = this.#execution;
+    const label = this.#label("child", name);
+    const args = digest([spec.type, String(called), spec.payload]);
+    const key = `child ${label.replace(/(#\d+)?$/, `:${args.slice(0, 8)}$1`)}${SEPARATOR};;step;0;1;;;;;`;
+    const perform = () => toJson(randomBytes(16).toString("hex"), label);
+    const drawn = await this.#execution.call({
+      id: `child "${label}"`.replace(/(#\d+)"$/, '"$1'),
+      role: "child",
+      args,
+      key,
+      perform,
+    });
+    const idempotencyKey = fromOutcome(drawn ?? EMPTY) as string;
+    return this.#internal(`child ${idempotencyKey} start 1`, async () => {
+      const payload = await upload(services.sessions, spec.payload, { taskId: this.taskId });
+      try {
+        const request = { tasks: [{ ...spec, payload, idempotencyKey }], parent: { ...journal.lease, called } };
+        return (await services.sessions.write(pb.Submit, request)).tasks[0]?.taskId ?? "";
+      } catch (error) {
+        // An earlier execution has submitted it with other options.
+        if (hasReason(error, "IDEMPOTENCY_CONFLICT") && error.metadata.task_id) return error.metadata.task_id;
+        throw error;
+      }
+    });
+  }
+}

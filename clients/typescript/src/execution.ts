@@ -1,0 +1,429 @@
+/**
+ * One execution of a handler, under one lease.
+ *
+ * The handler runs in *turns*: it receives one outcome, in journal order, and reacts until its
+ * promises have settled. New and recorded outcomes are treated alike, so races replay the same way.
+ * A call without a record starts only once no recorded outcome is left to deliver.
+ *
+ * When the execution ends early, its pending calls never settle, so no `catch` can continue it.
+ */
+
+import { setMaxListeners } from "node:events";
+import { checkSize, upload } from "./blobs.js";
+import { PermanentError, UnknownOutcomeError, errorOf, failureOf, hasReason, isLeaseLost } from "./errors.js";
+import { DROPPED_KEY, type Difference, History, type Marks, type Outcome, PARKED_KEY } from "./history.js";
+import { type Recorded, type Role, SEPARATOR, isCommitment, noteKey } from "./history.js";
+import { Journal, type Writes } from "./journal.js";
+import type { Output } from "./output.js";
+import { type Claimed, JournalState } from "./protocol.js";
+import { type Owner, type Scope, currentScope, hasTimer, within } from "./scope.js";
+import type { Sessions } from "./session.js";
+import { toJson } from "./values.js";
+import { type Wait, Waits } from "./waits.js";
+
+const LATE_CALL_MS = 5_000; // how long a replay waits for a branch that awaits something else
+const FAILURE_GRACE_MS = 5_000; // how long a failed attempt waits for its other steps
+const LIVE = 2 ** 40; // new outcomes come after every journal position
+const { STEP, BEGUN, DONE, NOT_DONE } = JournalState;
+
+export interface Services {
+  sessions: Sessions;
+  writes: Writes;
+  output: Output;
+  log: (message: string) => void;
+}
+
+/** What the worker must tell the cluster. "gone" means that the lease has already ended. */
+export type Ending =
+  | { type: "complete"; result: Buffer }
+  | { type: "fail"; error: unknown }
+  | { type: "release" | "park" | "gone"; reason: string };
+
+export type Request = { id: string; role: Role; args?: string | undefined } & (
+  { key: string; perform: () => Buffer | Promise<Buffer> } | { wait: Wait }
+);
+
+interface Call {
+  request: Request;
+  marks: Marks;
+  record: Recorded | undefined;
+  settle: (outcome: Outcome) => void;
+  /** The numbers of the turns in which it was made and in which its outcome was delivered. */
+  calledIn: number;
+  deliveredIn: number;
+  outcome?: Outcome;
+  error?: Error;
+}
+
+export class Execution implements Owner {
+  turn: Scope | undefined;
+  isOver = false;
+  readonly timers = new Set<NodeJS.Timeout>();
+  readonly rejections = new Map<object, unknown>();
+  readonly journal: Journal;
+  readonly waits: Waits;
+  readonly ended: Promise<Ending>;
+  history = new History([]);
+
+  readonly #calls: Call[] = [];
+  readonly #ready: { call: Call; position: number }[] = []; // the lowest position last
+  readonly #unstarted: Call[] = [];
+  readonly #running = new Set<Call>();
+  readonly #mustFinish = new Set<object>();
+  readonly #lateCalls = new Map<string, object>();
+  #burst: object | undefined; // stands for the current callback of the event loop
+  #turns = 0;
+  #openEffects = 0;
+  #livePosition = LIVE;
+  #isScheduled = false;
+  #isFinishing = false;
+  #returned: { value: unknown } | { error: unknown; isOverdue?: boolean } | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #controller: AbortController | undefined;
+  #abortReason = "";
+  #resolve!: (ending: Ending) => void;
+
+  constructor(
+    readonly claim: Claimed,
+    readonly services: Services,
+  ) {
+    const host = {
+      isIdle: () => this.#isIdle(),
+      flushOutput: () => services.output.flush(claim),
+      onIdle: () => this.#schedule(),
+      onSuspended: () => this.end({ type: "gone", reason: "the task is suspended" }),
+      onError: (error: unknown) => this.abandon(error),
+    };
+    this.journal = new Journal(claim, services.sessions, services.writes, host);
+    this.waits = new Waits(claim, services.sessions, this.journal, host);
+    this.ended = new Promise((resolve) => (this.#resolve = resolve));
+  }
+
+  get abortSignal(): AbortSignal {
+    if (!this.#controller) setMaxListeners(0, (this.#controller = new AbortController()).signal);
+    if (this.isOver) this.#controller.abort(new DOMException(this.#abortReason, "AbortError"));
+    return this.#controller.signal;
+  }
+
+  /** Whether an effect is running or its outcome is being recorded, which may outlast the lease. */
+  get hasOpenEffect(): boolean {
+    return this.journal.isBusy || this.#openEffects > 0;
+  }
+
+  async start(handler: () => unknown): Promise<void> {
+    this.history = new History(await this.journal.load(this.claim));
+    const invoke = async () => {
+      try {
+        this.#returned = { value: await handler() };
+        for (const call of this.#unstarted)
+          if (call.calledIn === this.#turns && call.marks.role === "step") this.#mustFinish.add(call);
+      } catch (error) {
+        this.#returned = { error };
+      }
+      this.#schedule();
+    };
+    this.#takeTurn("", () => void within(this.turn, invoke));
+  }
+
+  end(ending: Ending): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.#abortReason = "reason" in ending ? ending.reason : "the handler has ended";
+    this.waits.close();
+    clearTimeout(this.#timer);
+    this.#resolve(ending);
+    // Pooled sockets can keep a scope, and with it this object, for a long time.
+    this.#calls.length = this.#ready.length = this.#unstarted.length = 0;
+    this.history = new History([]);
+    this.timers.clear();
+    this.#controller?.abort(new DOMException(this.#abortReason, "AbortError"));
+  }
+
+  /** Ends the execution because of an error that the handler must not catch. */
+  abandon(error: unknown): void {
+    if (isLeaseLost(error)) this.end({ type: "gone", reason: `the lease was lost: ${error.message}` });
+    else if (hasReason(error, "LIMIT_EXCEEDED", "TOO_LARGE"))
+      this.end({ type: "fail", error: new PermanentError(error.message) });
+    else this.end({ type: "fail", error });
+  }
+
+  park(difference: Difference): void {
+    if (this.#isFinishing || this.isOver) return;
+    this.#isFinishing = true;
+    const item = {
+      state: STEP,
+      key: PARKED_KEY + String(this.claim.fencingToken),
+      outcome: toJson(this.history.noteFor(difference), ""),
+    };
+    within(undefined, () => this.journal.write([item], () => this.end({ type: "park", reason: difference.reason })));
+  }
+
+  /** Keeps the task from ending before an action that the handler may not await. */
+  async finishing<T>(action: Promise<T>): Promise<T> {
+    if (this.#returned) return action;
+    this.#mustFinish.add(action);
+    return action.finally(() => {
+      this.#mustFinish.delete(action);
+      this.#schedule();
+    });
+  }
+
+  /** Makes a durable call. Returns its recorded bytes, or undefined if it is a wait that timed out. */
+  call(request: Request): Promise<Buffer | undefined> {
+    return new Promise((resolve, reject) => {
+      const { id, role, args } = request;
+      if (this.isOver || this.#isFinishing) return;
+      if (this.#returned && role !== "internal") {
+        if ("value" in this.#returned)
+          this.services.log(`task ${this.claim.taskId} has returned, so ${id} does not run: await it`);
+        return;
+      }
+      const marks: Marks = role === "internal" ? { id, role } : this.#marksOf(id, role, args);
+      const call: Call = {
+        request,
+        marks,
+        record: this.history.take(id),
+        calledIn: this.#turns,
+        deliveredIn: Infinity,
+        settle: (outcome) => {
+          if ("failure" in outcome) reject((call.error = errorOf(outcome.failure)));
+          else resolve("value" in outcome ? outcome.value : undefined);
+        },
+      };
+      this.#calls.push(call);
+      const { record } = call;
+      const difference = record && this.history.checkRecorded(marks, record);
+      if (difference) this.park(difference);
+      marks.paid = record?.paid;
+      if (record?.outcome) this.#enqueue(call, record.outcome, record.position);
+      else this.#unstarted.push(call);
+      this.#schedule();
+    });
+  }
+
+  #marksOf(id: string, role: Role, args: string | undefined): Marks {
+    const cause = currentScope()?.cause || undefined;
+    const late = this.turn ? undefined : true;
+    if (late) {
+      if (!this.#burst) process.nextTick(() => (this.#burst = undefined));
+      this.#burst ??= {};
+      // Only timing would decide which of two such calls gets which count.
+      const likeness = `${id.replace(/#\d+$/, "")} ${args ?? ""} ${cause ?? ""}`;
+      if ((this.#lateCalls.get(likeness) ?? this.#burst) !== this.#burst) {
+        const remedy = "Give each call its own name, or move what the branches await into steps";
+        this.park({ reason: `${id} cannot be told from the same call in a concurrent branch. ${remedy}` });
+      }
+      this.#lateCalls.set(likeness, this.#burst);
+    }
+    return { id, role, args, cause, late, unordered: this.#lateCalls.size ? true : undefined };
+  }
+
+  #enqueue(call: Call, outcome: Outcome, position = ++this.#livePosition): void {
+    call.outcome = outcome;
+    this.#running.delete(call);
+    this.#mustFinish.delete(call);
+    this.#ready.splice(this.#ready.findLastIndex((one) => one.position > position) + 1, 0, { call, position });
+    this.#schedule();
+  }
+
+  /** Node.js runs all promise callbacks between two immediates, and nothing else. */
+  #takeTurn(cause: string, action: () => void): void {
+    this.#isScheduled = true;
+    setImmediate(() => {
+      if (this.isOver || this.#isFinishing) return;
+      this.#turns++;
+      this.turn = { owner: this, cause };
+      action();
+    });
+    setImmediate(() => {
+      this.turn = undefined;
+      this.#advance();
+    });
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.isOver) return;
+    this.#isScheduled = true;
+    within(undefined, () => setImmediate(() => this.#advance()));
+  }
+
+  #advance(): void {
+    this.#isScheduled = false;
+    if (this.isOver || this.#isFinishing || this.waits.isSuspending) return;
+    const next = this.#ready.at(-1);
+    if (!this.#returned && (next || this.#unstarted.length) && this.history.expectsCallBefore(next?.position ?? LIVE)) {
+      this.#after(LATE_CALL_MS, () => this.history.stopExpecting());
+      return;
+    }
+    if (!this.#returned) this.#after(undefined);
+    if ((!next || next.position > LIVE) && !this.#startCalls()) return;
+    if (next) {
+      this.#ready.pop();
+      this.history.observe(next.position);
+      next.call.deliveredIn = this.#turns + 1;
+      this.#takeTurn(next.call.marks.id, () => next.call.settle(next.call.outcome as Outcome));
+    } else if (this.#returned) this.#finish(this.#returned);
+    else this.waits.check();
+  }
+
+  /** Starts the execution's timer unless it is running. Without a duration, stops it. */
+  #after(ms: number | undefined, action?: () => void): void {
+    if (ms === undefined) {
+      clearTimeout(this.#timer);
+      this.#timer = undefined;
+      return;
+    }
+    this.#timer ??= setTimeout(() => {
+      this.#timer = undefined;
+      action?.();
+      this.#schedule();
+    }, ms);
+  }
+
+  #isIdle(): boolean {
+    const isBusy = this.#running.size || this.#ready.length || this.#unstarted.length || this.journal.isBusy;
+    return !(isBusy || this.#isScheduled || this.#returned || this.#isFinishing || this.isOver || hasTimer(this));
+  }
+
+  /** Returns false if the run was parked instead. */
+  #startCalls(): boolean {
+    // The losers of a race need not run once the handler has ended.
+    const calls = this.#unstarted
+      .splice(0)
+      .filter((call) => !this.#returned || call.marks.role !== "step" || this.#mustFinish.has(call));
+    for (const { record, marks } of calls) {
+      const difference = record ? undefined : this.history.checkNew(marks);
+      if (!difference) continue;
+      this.park(difference);
+      return false;
+    }
+    for (const call of calls) {
+      const { request } = call;
+      if ("wait" in request) {
+        this.waits.add(request.wait, (outcome) => this.#enqueue(call, outcome));
+        continue;
+      }
+      this.#running.add(call);
+      if (request.role === "effect") this.#beginEffect(call, request);
+      else void this.#perform(call, request);
+    }
+    return true;
+  }
+
+  #beginEffect(call: Call, request: Extract<Request, { key: string }>): void {
+    const effect = call.record?.effect;
+    this.#mustFinish.add(call);
+    if (effect?.value) this.#record(call, request.key, { value: effect.value }, undefined);
+    else if (effect) {
+      const what = effect.error ? `threw ${effect.error}` : "recorded no outcome";
+      const error = new UnknownOutcomeError(`${request.id} may have happened: an earlier attempt began it and ${what}`);
+      this.#record(call, request.key, { failure: failureOf(error) }, undefined);
+    } else {
+      this.journal.write([{ state: BEGUN, key: request.key, marks: JSON.stringify(call.marks) }], () => {
+        if (!this.isOver && !this.#isFinishing) void this.#perform(call, request);
+        else this.journal.write([{ state: NOT_DONE, key: request.key }], () => undefined);
+      });
+    }
+  }
+
+  async #perform(call: Call, { id, key, role, perform }: Extract<Request, { key: string }>): Promise<void> {
+    const step = { id, isRunning: true, hasReadKey: false };
+    let outcome: Outcome;
+    if (role === "effect") this.#openEffects++;
+    try {
+      outcome = { value: checkSize(await within({ owner: this, cause: id, step }, perform), `the outcome of ${id}`) };
+    } catch (error) {
+      outcome = { failure: failureOf(error) };
+    }
+    step.isRunning = false;
+    if (step.hasReadKey && role === "step") call.marks.paid = true;
+    try {
+      // The outcome of an effect is accepted even after the lease has ended.
+      if ((this.isOver || this.#isFinishing) && (role !== "effect" || "failure" in outcome)) return;
+      if ("value" in outcome)
+        this.#record(
+          call,
+          key,
+          outcome,
+          await upload(this.services.sessions, outcome.value, { taskId: this.claim.taskId }),
+        );
+      else this.#record(call, key, outcome, undefined);
+    } catch (error) {
+      this.abandon(error);
+    } finally {
+      if (role === "effect") this.#openEffects--;
+    }
+  }
+
+  /** `stored` is the value as the journal takes it, or undefined if there is none to write. */
+  #record(call: Call, key: string, outcome: Outcome, stored: Buffer | undefined): void {
+    const marks = JSON.stringify(call.marks);
+    const kind = call.marks.role === "effect" ? "effect" : "step";
+    const token = this.claim.fencingToken;
+    const items = [];
+    if ("failure" in outcome) {
+      const [label = ""] = key.split(SEPARATOR);
+      items.push({
+        state: STEP,
+        key: noteKey(label, "failed", kind, token),
+        outcome: toJson(outcome.failure, ""),
+        marks,
+      });
+    } else if (kind === "effect") {
+      // An effect's entry keeps the position of its beginning, so a note marks that of its end.
+      if (stored) items.push({ state: DONE, key, outcome: stored });
+      items.push({ state: STEP, key: noteKey(key, "ended", kind, token), outcome: toJson(key, ""), marks });
+    } else items.push({ state: STEP, key: this.history.keyFor(call.marks.id, key, token), outcome: stored, marks });
+    this.journal.write(items, () => this.#enqueue(call, outcome));
+  }
+
+  #finish(returned: { value: unknown } | { error: unknown; isOverdue?: boolean }): void {
+    this.waits.close();
+    if (this.#mustFinish.size || this.journal.isBusy) return;
+    if ("error" in returned && this.#running.size && !returned.isOverdue) {
+      this.#after(FAILURE_GRACE_MS, () => (returned.isOverdue = true));
+      return;
+    }
+    try {
+      if ("error" in returned) throw returned.error;
+      for (const reason of this.rejections.values()) throw reason;
+      const difference = this.history.checkResult();
+      if (difference) this.park(difference);
+      else this.end({ type: "complete", result: checkSize(toJson(returned.value, "the result"), "the result") });
+    } catch (error) {
+      this.#isFinishing = true;
+      const dropped = this.#callsToRepeat(error);
+      const item = { state: STEP, key: DROPPED_KEY + String(this.claim.fencingToken), outcome: toJson(dropped, "") };
+      if (dropped.length) this.journal.write([item], () => this.end({ type: "fail", error }));
+      else this.end({ type: "fail", error });
+    }
+  }
+
+  /**
+   * Returns the calls that the next attempt makes again: the failures that caused the error or after
+   * which no step has succeeded, and the calls since then, which may depend on them. A failure stays
+   * if the handler has acted on it, as by a refund.
+   */
+  #callsToRepeat(error: unknown): string[] {
+    const causes = new Set<unknown>([error]);
+    for (const one of causes) {
+      if (one instanceof Error) causes.add(one.cause);
+      if (one instanceof AggregateError) for (const member of one.errors) causes.add(member);
+    }
+    const hasFailed = (call: Call) => call.outcome !== undefined && "failure" in call.outcome;
+    const lastTurnOf = (test: (call: Call) => boolean) => this.#calls.findLast(test)?.calledIn ?? 0;
+    const committed = lastTurnOf(
+      (call) => isCommitment(call.marks) && (call.marks.role !== "step" || !hasFailed(call)),
+    );
+    const succeeded = lastTurnOf(
+      (call) => call.marks.role === "step" && call.outcome !== undefined && !hasFailed(call),
+    );
+    const failed = this.#calls.filter(
+      (call) =>
+        hasFailed(call) && call.deliveredIn > committed && (call.deliveredIn > succeeded || causes.has(call.error)),
+    );
+    const first = Math.min(...failed.map((call) => call.deliveredIn));
+    const later = this.#calls.filter((call) => call.calledIn >= first && call.marks.role !== "internal");
+    return [...new Set([...failed, ...later])].map((call) => call.marks.id);
+  }
+}

@@ -1,0 +1,68 @@
+/** A caller's handle on a task. */
+
+import { randomUUID } from "node:crypto";
+import { download } from "./blobs.js";
+import { CoordError, TaskFailedError, TimeoutError } from "./errors.js";
+import { type OutputEvent, follow } from "./follow.js";
+import * as pb from "./protocol.js";
+import type { Sessions } from "./session.js";
+import type { Transport } from "./transport.js";
+import { duration, fromJson, toJson } from "./values.js";
+
+const POLL_MS = 10_000;
+
+/** Returns a task's result, or undefined if it has not finished within `waitMs`. */
+export async function resultOf(transport: Transport, taskId: string, waitMs: number): Promise<Buffer | undefined> {
+  const request = { taskIds: [taskId], waitMs, omitPayload: true, acceptPointers: true };
+  const [task] = (await transport.call(pb.WaitTasks, request, { waitMs })).tasks;
+  if (!task) throw new CoordError("TASK_NOT_FOUND", `task ${taskId} does not exist, or its retention has ended`);
+  if (task.state === pb.TaskState.DEAD) throw new TaskFailedError(taskId, "dead", task.lastError);
+  if (task.state === pb.TaskState.CANCELLED) throw new TaskFailedError(taskId, "cancelled", task.lastError);
+  return task.state === pb.TaskState.COMPLETED ? download(transport, task.result, { taskId }) : undefined;
+}
+
+export class Run<Out = unknown> {
+  readonly id: string;
+  readonly #sessions: Sessions;
+
+  /** @internal */
+  constructor(sessions: Sessions, id: string) {
+    this.#sessions = sessions;
+    this.id = id;
+  }
+
+  /** Waits for the result. Throws `TaskFailedError`, or `TimeoutError` while the task continues. */
+  async result({ timeoutMs }: { timeoutMs?: number } = {}): Promise<Out> {
+    const deadline = timeoutMs === undefined ? Infinity : performance.now() + duration(timeoutMs, "timeoutMs");
+    do {
+      const waitMs = duration(Math.min(POLL_MS, deadline - performance.now()), "timeoutMs");
+      const result = await resultOf(this.#sessions.transport, this.id, waitMs);
+      if (result) return fromJson(result, `the result of task ${this.id}`) as Out;
+    } while (performance.now() < deadline);
+    throw new TimeoutError(`task ${this.id} has not finished in time: \`coord task explain ${this.id}\` shows why`);
+  }
+
+  /** Sends a signal, which is kept until the task waits for it. A repeated `id` is ignored. */
+  async signal(name: string, value?: unknown, { id = randomUUID() }: { id?: string } = {}): Promise<void> {
+    const request = { taskId: this.id, name, value: toJson(value, `the value of signal "${name}"`), signalId: id };
+    await this.#sessions.write(pb.Signal, request);
+  }
+
+  /** Decides a pending approval. With `requestId`, only the request that the person saw. */
+  async decide(
+    name: string,
+    decision: { approved: boolean; by?: string; reason?: string; requestId?: bigint },
+  ): Promise<void> {
+    if (typeof decision.approved !== "boolean") throw new TypeError("`approved` must be true or false");
+    await this.#sessions.write(pb.DecideApproval, { ...decision, taskId: this.id, name, approve: decision.approved });
+  }
+
+  async cancel(reason = ""): Promise<void> {
+    await this.#sessions.write(pb.Cancel, { taskId: this.id, reason });
+  }
+
+  /** Yields what the handler emits, until the task has finished in any way. */
+  stream(): AsyncGenerator<OutputEvent, void> {
+    return follow(this.#sessions.transport, this.id);
+  }
+}

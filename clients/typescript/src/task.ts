@@ -1,0 +1,63 @@
+/** Task definitions, which callers and workers share. */
+
+import { checkSize } from "./blobs.js";
+import type { Context } from "./context.js";
+import type * as pb from "./protocol.js";
+import { toJson } from "./values.js";
+import type { Init } from "./wire.js";
+
+/** Options that are not set have the defaults of the cluster. */
+export interface TaskOptions {
+  /** Default: "default". */
+  queue?: string;
+  /** Higher values run first. */
+  priority?: number;
+  delayMs?: number;
+  maxAttempts?: number;
+  backoffInitialMs?: number;
+  backoffMaxMs?: number;
+  attemptTimeoutMs?: number;
+  totalTimeoutMs?: number;
+  /** How long a finished task and its result are kept. */
+  retentionMs?: number;
+  labels?: Record<string, string>;
+  /** Tasks of a queue with the same key run one at a time. */
+  concurrencyKey?: string;
+}
+
+export interface Task<In = never, Out = unknown> {
+  readonly name: string;
+  readonly options: TaskOptions & { description?: string };
+  /** Parses the input and calls the handler. It is absent if another program runs the task. */
+  readonly handler?: (ctx: Context, input: In) => Out | Promise<Out>;
+  /** @internal */
+  readonly parse?: ((input: unknown) => unknown) | undefined;
+}
+
+/**
+ * Defines a task. Without a handler, it refers to a task of another worker, in any language.
+ * `parse` validates the input before the handler gets it, and fails the task by throwing.
+ */
+export function task<In = void, Out = unknown>(
+  definition: TaskOptions & { name: string; description?: string; parse?: (input: unknown) => In },
+  handler?: (ctx: Context, input: In) => Out | Promise<Out>,
+): Task<In, Out> {
+  const { name, parse, ...options } = definition;
+  if (!name) throw new TypeError("a task needs a name");
+  return { name, options, parse, ...(handler && { handler }) };
+}
+
+export function queueOf(options: TaskOptions): string {
+  return options.queue ?? "default";
+}
+
+export function specOf({ concurrencyKey, ...options }: TaskOptions): Init<typeof pb.TaskSpec> {
+  return { ...options, needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1 } : undefined };
+}
+
+export function submission<In>(definition: Task<In>, input: In, given: TaskOptions) {
+  const options = { ...definition.options, ...given };
+  const what = `the input of task "${definition.name}"`;
+  const payload = checkSize(toJson(input, what), what);
+  return { ...specOf(options), queue: queueOf(options), type: definition.name, payload };
+}

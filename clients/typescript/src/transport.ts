@@ -1,0 +1,123 @@
+/** Finds the leader, and retries requests until they are answered. */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { Connection, learnRoots } from "./connection.js";
+import { type Access, fingerprintIn } from "./credentials.js";
+import { CoordError } from "./errors.js";
+import * as pb from "./protocol.js";
+import { within } from "./scope.js";
+import { type Decoded, type Init, type Message, decode, encode } from "./wire.js";
+
+const OTHER_NODE = ["UNREACHABLE", "NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "WRITES_BLOCKED"];
+const RETRYABLE = [...OTHER_NODE, "BUSY", "DISK_FULL", "LOG_TOO_LARGE", "OUTCOME_UNKNOWN", "DEADLINE"];
+const LEADER_GRACE_MS = 200;
+
+export function isRetryable(error: unknown): boolean {
+  // A session holds a limited number of unacknowledged responses, until its oldest request ends.
+  return (
+    error instanceof CoordError && (RETRYABLE.includes(error.reason) || error.metadata.field === "header.acked_below")
+  );
+}
+
+export interface CallOptions {
+  /** How long the node may hold the request before it responds. */
+  waitMs?: number;
+  /** How long to retry. */
+  timeoutMs?: number;
+  metadata?: Record<string, string>;
+}
+
+export class Transport {
+  #current: Connection | undefined;
+  #connecting: Promise<Connection> | undefined;
+  #roots: string;
+  #isClosed = false;
+  /** Called for every failed attempt that is retried. */
+  onRetry: (error: CoordError) => void = () => undefined;
+
+  /** A node that does not respond within `patienceMs` is considered unreachable. */
+  constructor(
+    readonly access: Access,
+    readonly timeoutMs: number,
+    private readonly patienceMs = 5_000,
+  ) {
+    this.#roots = access.tls?.ca ?? "";
+  }
+
+  /** Sends the same bytes until there is an answer, so a retry keeps its session and sequence. */
+  call<Q extends Message, R extends Message>(
+    method: pb.Method<Q, R>,
+    request: Init<Q>,
+    { waitMs = 0, timeoutMs = this.timeoutMs, metadata }: CallOptions = {},
+  ): Promise<Decoded<R>> {
+    // The timers of a request do not belong to the handler that makes it.
+    return within(undefined, async () => {
+      const data = encode(method.request, request);
+      const deadline = performance.now() + waitMs + timeoutMs;
+      let mayHaveApplied = false;
+      for (let pauseMs = 20; ; pauseMs = Math.min(2 * pauseMs, 500)) {
+        let connection: Connection | undefined;
+        try {
+          connection = await this.connect();
+          return decode(method.response, await connection.call(method.path, data, waitMs, metadata));
+        } catch (error) {
+          if (!(error instanceof CoordError)) throw error;
+          if (connection && !error.definite) mayHaveApplied = true;
+          if (OTHER_NODE.includes(error.reason)) connection?.close();
+          if (!isRetryable(error) || performance.now() + pauseMs > deadline) {
+            // The rejection of a request itself is also the answer to its earlier copies.
+            const isAnswer = !isRetryable(error) && !["SESSION_NOT_FOUND", "CLOSED"].includes(error.reason);
+            const definite = isAnswer ? error.definite : !mayHaveApplied;
+            throw new CoordError(error.reason, error.message, error.metadata, definite);
+          }
+          this.onRetry(error);
+        }
+        await sleep(pauseMs * (0.5 + Math.random() / 2));
+      }
+    });
+  }
+
+  async connect(): Promise<Connection> {
+    while (!this.#isClosed) {
+      if (this.#current?.isUsable) return this.#current;
+      await (this.#connecting ??= this.#choose().finally(() => (this.#connecting = undefined)));
+    }
+    this.#current?.close();
+    throw new CoordError("CLOSED", "the client is closed");
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#current?.close();
+  }
+
+  /** Asks all nodes concurrently. The leader is preferred, but a follower forwards requests to it. */
+  async #choose(): Promise<Connection> {
+    const opened: Connection[] = [];
+    let isDecided = false;
+    const probe = async (address: string) => {
+      if (fingerprintIn(this.access.token) && !this.access.tls?.ca) {
+        this.#roots = await learnRoots(address, this.access, this.#roots, this.patienceMs);
+      }
+      if (isDecided) throw new CoordError("CLOSED", "another node was chosen");
+      const connection = new Connection(address, this.access, this.#roots, this.patienceMs);
+      opened.push(connection);
+      const { member, leader } = await connection.unary(pb.NodeStatus, {});
+      if (member?.role !== "leader" && this.access.endpoints.length > 1) {
+        await sleep(leader ? LEADER_GRACE_MS : 2 * LEADER_GRACE_MS);
+      }
+      return connection;
+    };
+    try {
+      return (this.#current = await Promise.any(this.access.endpoints.map(probe)));
+    } catch (error) {
+      const errors = (error as AggregateError).errors as Error[];
+      if (!errors.some(isRetryable)) throw errors[0] as Error;
+      const reasons = errors.map((one, index) => `${this.access.endpoints[index] ?? ""}: ${one.message}`);
+      throw new CoordError("UNREACHABLE", `no node could be reached (${reasons.join("; ")})`);
+    } finally {
+      isDecided = true;
+      for (const connection of opened) if (connection !== this.#current) connection.close();
+    }
+  }
+}

@@ -1,0 +1,74 @@
+// The worker that tests/typescript/ runs as a process. Its first argument is the JSON of its options.
+import { appendFileSync, existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client, Worker, task } from "coord-sdk";
+
+const { queue, ledger, edition = 1, ...options } = JSON.parse(process.argv[2]);
+const note = (line) => appendFileSync(ledger, `${line}\n`);
+const opened = async (gate) => {
+  while (!existsSync(`${ledger}.${gate}`)) await sleep(20);
+};
+
+const handlers = {
+  echo: (_, input) => input,
+  async tour(ctx, { text }) {
+    const words = await ctx.step("split", (one) => one.split(" "), text);
+    await ctx
+      .step("flaky", () => Promise.reject(new RangeError("no luck")))
+      .catch(() => ctx.once("mail", () => "sent"));
+    await ctx.sleep("pause", 1);
+    const count = await ctx.call("count", task({ name: "count", queue: `${queue}-python` }), { words });
+    const { approved } = await ctx.approval("publish", { count });
+    return { count, approved, note: await ctx.waitFor("note") };
+  },
+  async priced(ctx) {
+    const price = await ctx.step("price", (one) => one * 10, edition);
+    await ctx.waitFor("go");
+    return price;
+  },
+  async parent(ctx) {
+    return ctx.call("child", task({ name: "fragile", queue, maxAttempts: 1 }), null);
+  },
+  fragile: () => (existsSync(`${ledger}.fixed`) ? "fixed" : Promise.reject(new Error("broken"))),
+  async pay(ctx) {
+    await ctx.step("before", () => note("step"));
+    await ctx.once("pay", async () => {
+      note("effect");
+      await opened("pay");
+    });
+    return "paid";
+  },
+  block(ctx, ms) {
+    note("blocking");
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, edition === 1 ? ms : 0);
+    return [edition, String(ctx.fencingToken)];
+  },
+  async careless(ctx, how) {
+    const failure = () => Promise.reject(new Error(how));
+    if (how === "floating") failure();
+    if (how === "effect") ctx.once("unawaited", failure);
+    if (how === "afterwards")
+      sleep(50)
+        .then(failure)
+        .finally(() => note("rejected"));
+    const pending = how === "handled later" ? ctx.step("early", failure) : Promise.resolve();
+    await ctx.step("work", () => sleep(20));
+    return pending.catch(() => null).then(() => "done");
+  },
+  async load(ctx, id) {
+    let sum = 0;
+    for (let step = 0; step < 10; step++) {
+      sum += await ctx.step("add", (one) => id * one, step);
+      if (step === 4) await ctx.step("gate", () => (note(`waiting ${id}`), opened("load")));
+    }
+    const pay = ctx.once("pay", () => note(`paid ${id}`));
+    await pay.catch((error) => (error.name === "UnknownOutcomeError" ? note(`unknown ${id}`) : Promise.reject(error)));
+    await ctx.sleep("nap", 200);
+    return sum;
+  },
+};
+
+const client = new Client();
+const tasks = Object.entries(handlers).map(([name, handler]) => task({ name, queue, maxAttempts: 1 }, handler));
+await new Worker(client, { tasks, ...options }).run();
+await client.close();

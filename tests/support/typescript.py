@@ -1,0 +1,41 @@
+"""The TypeScript SDK in the checkout, and the Node.js that runs it."""
+
+from __future__ import annotations
+
+import fcntl
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+_ROOT = Path(__file__).resolve().parents[2]
+SDK = _ROOT / "clients" / "typescript"
+TSC = SDK / "node_modules" / "typescript" / "bin" / "tsc"
+
+
+def _find_node() -> str:
+    """Prefer the machine's own Node.js, which may be older than the one of scripts/setup-node."""
+    for node in filter(None, [shutil.which("node"), shutil.which(_ROOT / ".venv/node/bin/node")]):
+        version = subprocess.run([node, "--version"], capture_output=True, text=True, check=False)
+        if version.returncode == 0 and int(version.stdout[1:].partition(".")[0]) >= 20:
+            return node
+    return ""
+
+
+def _build_if_stale() -> None:
+    with (SDK / "package.json").open() as lock:  # pytest's workers get here concurrently
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        built = SDK / "dist" / "index.js"
+        newest = max(source.stat().st_mtime for source in (SDK / "src").iterdir())
+        if not built.exists() or built.stat().st_mtime < newest:
+            subprocess.run([NODE, TSC, "-p", SDK / "tsconfig.build.json"], check=True)
+
+
+NODE = _find_node() if TSC.exists() else ""
+needs_typescript = pytest.mark.skipif(
+    not NODE,
+    reason="Node.js 20 or the TypeScript SDK's packages are missing: run scripts/setup-node",
+)
+if NODE:
+    _build_if_stale()

@@ -1,0 +1,117 @@
+"""The package: its own tests, its messages, and the guide's programs after `npm pack`."""
+
+import asyncio
+import importlib
+import json
+import os
+import re
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+from google.protobuf import descriptor_pool
+from google.protobuf.descriptor import FieldDescriptor
+
+from tests.support.pages import Page
+from tests.support.typescript import NODE, SDK, TSC, needs_typescript
+from tests.support.waiting import once_accepted
+
+pytestmark = needs_typescript
+
+LIST_METHODS = """
+import * as pb from "./dist/protocol.js";
+const methods = Object.values(pb).filter((one) => one.path);
+console.log(JSON.stringify(methods, (_, value) => (value?.byNumber ? value.fields : value)));
+"""
+TYPES = {
+    "string": "STRING",
+    "bytes": "BYTES MESSAGE",  # a message that the SDK does not decode
+    "bool": "BOOL",
+    "uint": "UINT32 UINT64 INT32 ENUM",
+    "sint": "SINT32",
+    "big": "UINT64 INT64",
+    "map": "MESSAGE",
+}
+
+
+def run(*command, cwd=SDK, **env):
+    """Run a program with the tests' Node.js, and return its output."""
+    path = f"{Path(NODE).parent}{os.pathsep}{os.environ['PATH']}"
+    env = {**os.environ, "PATH": path, "npm_config_update_notifier": "false", **env}
+    done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def check_fields(fields, message):
+    fields.pop("journalDialect", None)  # not in proto/ yet
+    for name, (number, kind, *label) in fields.items():
+        field = message.fields_by_camelcase_name[name]
+        assert field.number == number, field.full_name
+        assert field.is_repeated == (label == ["repeated"] or kind == "map"), field.full_name
+        if isinstance(kind, dict):
+            check_fields(kind, field.message_type)
+            continue
+        allowed = [getattr(FieldDescriptor, f"TYPE_{one}") for one in TYPES[kind].split()]
+        assert field.type in allowed, field.full_name
+        assert kind == "big" or not re.search("token|session_id|revision", field.name)
+
+
+def test_the_messages_agree_with_the_proto_files():
+    for module in (SDK.parents[1] / "coord" / "pb").glob("*_pb2.py"):
+        importlib.import_module(f"coord.pb.{module.stem}")
+    methods = json.loads(run(NODE, "--input-type=module", "-e", LIST_METHODS))
+    assert len(methods) > 25
+    for one in methods:
+        method = descriptor_pool.Default().FindMethodByName(one["path"][1:].replace("/", "."))
+        check_fields(one["request"], method.input_type)
+        check_fields(one["response"], method.output_type)
+
+
+def test_the_lock_file_names_no_registry():
+    assert '"resolved"' not in (SDK / "package-lock.json").read_text()
+
+
+@pytest.mark.parametrize("name", ["replay", pytest.param("features", marks=pytest.mark.slow)])
+def test_the_tests_in_javascript_pass(address, name):
+    report = run(NODE, "--test-reporter=tap", f"test/{name}.test.mjs", COORD_ENDPOINTS=address)
+    assert re.search(r"^# pass [1-9]\d+$", report, re.MULTILINE), report
+
+
+@pytest.mark.slow
+async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path):
+    page = Page("guides/typescript.md")
+    # The SDK is already built, and other tests are using its files.
+    run("npm", "pack", "--ignore-scripts", "--pack-destination", tmp_path)
+    (tmp_path / "package.json").write_text('{"type": "module"}')
+    local = [SDK / "node_modules" / name for name in ("@grpc/grpc-js", "@types/node")]
+    install = "npm", "install", "--offline", "--ignore-scripts", "--no-audit", "--no-fund"
+    run(*install, *tmp_path.glob("coord-sdk-*.tgz"), *local, cwd=tmp_path)
+    for block in page.blocks("ts"):
+        (tmp_path / block.split()[1]).write_text(block)
+    compiling = shlex.split(page.block("npx tsc").splitlines()[0])
+    run(NODE, TSC, *compiling[2:], "plan.ts", cwd=tmp_path)
+    if tuple(map(int, run(NODE, "-v")[1:].split(".")[:2])) >= (20, 19):
+        required = run(NODE, "-p", "typeof require('coord-sdk').Worker", cwd=tmp_path)
+        assert required == "function\n"
+
+    env = {**os.environ, "COORD_ENDPOINTS": address}
+    worker, caller = [
+        await asyncio.create_subprocess_exec(
+            NODE, name, cwd=tmp_path, env=env, stdout=subprocess.PIPE
+        )
+        for name in ("worker.js", "submit.js")
+    ]
+    try:
+        task_id = (await caller.stdout.readline()).decode().strip()
+        await once_accepted(lambda: client.tasks.decide(task_id, "review", approve=True), "", 60)
+        assert (await caller.communicate())[0] == b"published 3 words\n"
+        worker.terminate()
+        assert (await worker.communicate())[0] == b"posting: Notes on Raft\n"
+        assert (worker.returncode, caller.returncode) == (0, 0)
+    finally:
+        for process in worker, caller:
+            if process.returncode is None:
+                process.kill()
+                await process.communicate()

@@ -1,0 +1,126 @@
+"""A TypeScript worker as a process, with Python callers, children and operators."""
+
+import asyncio
+import json
+
+import pytest
+
+from agentnode import Agent
+from coord.client import TaskFailedError, TaskState
+from coord.web.dashboard.story.steps import steps_of
+from tests.support.typescript import needs_typescript
+from tests.support.waiting import eventually, once_accepted
+
+pytestmark = [needs_typescript, pytest.mark.slow]
+
+
+async def submit(client, workers, name, value=None):
+    return (await client.tasks.submit(workers.queue, json.dumps(value).encode(), type=name)).task_id
+
+
+async def result(client, task_id):
+    return json.loads(await client.tasks.result(task_id, timeout_ms=60_000))
+
+
+async def reach(client, task_id, condition):
+    async with asyncio.timeout(60):
+        while not condition(await client.tasks.get(task_id)):  # noqa: ASYNC110 - has no event
+            await asyncio.sleep(0.02)
+
+
+def is_suspended(task):
+    return task.state is TaskState.SUSPENDED
+
+
+async def test_a_run_with_a_python_child_reads_like_any_other(address, client, workers):
+    agent = Agent(queue=f"{workers.queue}-python")
+
+    @agent.task()
+    async def count(words: list[str], extra: int = 0) -> int:
+        return len(words) + extra
+
+    workers.start(address)
+    task_id = await submit(client, workers, "tour", {"text": "a b c"})
+    async with agent.connect(address), agent.serve():
+        await once_accepted(lambda: client.tasks.decide(task_id, "publish", approve=True), "", 60)
+    await reach(client, task_id, lambda task: "note" in task.waits_for)
+    assert "note" in (await client.tasks.explain(task_id)).summary
+    await client.tasks.signal(task_id, "note", "hello")
+    expected = {"count": 3, "approved": True, "note": "hello"}
+    assert await result(client, task_id) == expected
+
+    entries = await client.journal.read(task_id)
+    shown = [(one.kind, one.name) for one in steps_of(0, entries, []) if not one.is_internal]
+    assert shown == [
+        ("step", "split"),
+        ("step", "flaky"),
+        ("effect", "mail"),
+        ("wait", "sleep#pause"),
+        ("approval", "publish"),
+        ("wait", "note"),
+    ]
+    after = next(one.number for one in entries if one.key.endswith(" start 1"))
+    fork = (await client.tasks.fork(task_id, after=after)).task_id
+    await once_accepted(lambda: client.tasks.decide(fork, "publish", approve=True), "", 60)
+    await client.tasks.signal(fork, "note", "hello")
+    assert await result(client, fork) == expected
+
+
+async def test_an_operator_resolves_parked_runs(address, client, workers):
+    old = workers.start(address)
+    kept, rerun = [await submit(client, workers, "priced") for _ in range(2)]
+    for task_id in kept, rerun:
+        await reach(client, task_id, is_suspended)
+    old.terminate()
+    await eventually(lambda: old.poll() == 0)
+    workers.start(address, edition=2)
+    for task_id in kept, rerun:
+        await client.tasks.signal(task_id, "go")
+        await reach(client, task_id, lambda task: task.parked)
+    assert "step price has other arguments" in (await client.tasks.explain(kept)).summary
+    await client.tasks.resolve(kept, keep=True)
+    await client.tasks.resolve(rerun, rerun=True)
+    await client.tasks.signal(rerun, "go")
+    assert [await result(client, kept), await result(client, rerun)] == [10, 20]
+
+
+async def test_failures_stay_with_their_runs(address, client, workers):
+    worker = workers.start(address)
+    for how in "floating", "effect":
+        with pytest.raises(TaskFailedError, match=f"Error: {how}"):
+            await result(client, await submit(client, workers, "careless", how))
+    for how in "afterwards", "handled later":
+        assert await result(client, await submit(client, workers, "careless", how)) == "done"
+    await eventually(lambda: "rejected" in workers.ledger())
+
+    parent = await submit(client, workers, "parent")
+    with pytest.raises(TaskFailedError, match="broken"):
+        await result(client, parent)
+    workers.open("fixed")
+    await client.tasks.retry(parent)
+    assert await result(client, parent) == "fixed"
+    assert worker.poll() is None
+
+
+async def test_an_interrupted_effect_is_not_repeated(address, client, workers):
+    first = workers.start(address, leaseMs=2_000)
+    task_id = await submit(client, workers, "pay")
+    await eventually(lambda: "effect" in workers.ledger())
+    first.kill()
+    workers.open("pay")
+    workers.start(address)
+    with pytest.raises(TaskFailedError, match="UnknownOutcomeError: effect pay may have happened"):
+        await result(client, task_id)
+    assert workers.ledger() == ["step", "effect"]
+
+
+async def test_a_blocked_event_loop_keeps_its_lease_for_a_while(address, client, workers):
+    workers.start(address, leaseMs=2_000, maxBlockedMs=4_000)
+    task_id = await submit(client, workers, "block", 3_500)
+    assert (await result(client, task_id))[0] == 1
+    assert (await client.tasks.get(task_id)).lost_leases == 0
+
+    task_id = await submit(client, workers, "block", 600_000)
+    await eventually(lambda: len(workers.ledger()) == 2)
+    workers.start(address, edition=2)
+    assert (await result(client, task_id))[0] == 2
