@@ -92,6 +92,7 @@ PLANTED: dict[str, tuple[Patch, str, str]] = {
     "new names are not synced": (without(segment, "sync_directory"), "power cut", "lost"),
     "removals are not synced": (without(store, "sync_directory"), "power cut", "came back|trace"),
     "a start trusts the page cache": (without(Segment, "secure"), "kill", "lost"),
+    "a start trusts removals": (without(SegmentStore, "_remove_again"), "failed call", "trace"),
     "a start only syncs": (without(segment, "overwrite_fully"), "failed call", "lost"),
     "entries come first": (entries_before_records, "power cut", "unreadable"),
     "a segment goes too early": (removed_before_survivors_are_durable, "power cut", "lost"),

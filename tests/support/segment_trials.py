@@ -72,8 +72,7 @@ class Trial:
         if fault == "full disk":
             self.disk.free_bytes = self._luck.choice((0, 60, 700))
             return None
-        # After a failed sync of a directory, nothing can make a removal in it durable.
-        return None if operation == "fsync_dir" else OSError(errno.EIO, "I/O error")
+        return OSError(errno.EIO, "I/O error")
 
     def _open(self) -> SegmentStore:
         return SegmentStore(self.disk, PATH, segment_bytes=SEGMENT_BYTES)

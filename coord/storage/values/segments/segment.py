@@ -10,6 +10,7 @@ torn or damaged one never hides those after it.
 
 from __future__ import annotations
 
+import errno
 import struct
 from collections.abc import Sequence
 from contextlib import closing, suppress
@@ -40,6 +41,7 @@ CRC_BYTES: Final = 4
 _FIELDS: Final = struct.Struct(f"<{KEY_BYTES}sII")
 _ENTRY: Final = struct.Struct(f"<{_FIELDS.size}sI")
 ENTRY_BYTES: Final = _ENTRY.size
+_BLOCK_BYTES: Final = 4_096  # that one bad sector makes unreadable
 
 Entry = tuple[bytes, int, int]
 """A key, and the offset and length of its record."""
@@ -81,6 +83,12 @@ def size_or_zero(fs: FileSystem, path: str) -> int:
         raise unreadable(path, error) from error
 
 
+def is_bad_block(error: OSError) -> bool:
+    """Return whether a read has failed because of the disk, and not for a lack of permissions or
+    resources, which the operator can fix without losing anything."""
+    return error.errno in (errno.EIO, errno.EBADMSG)
+
+
 def append_durably(fs: FileSystem, path: str, data: bytes) -> None:
     """Append to a file and sync it. DiskFullError can leave a part of the data behind."""
     with closing(open_file(fs, path)) as file:
@@ -99,6 +107,7 @@ class Segment:
         self.keys_path, self.values_path = (f"{directory}/{name}" for name in self.names)
         self.keys_bytes = self.values_bytes = self.live_bytes = 0
         self.is_intact = True  # `load` found a valid entry for every byte
+        self.has_bad_keys = False  # the disk could not read some entries, which may be temporary
         self.is_lost = False  # a file was deleted or truncated while the store was open
         self.has_remains = False  # of a failed append, which the full disk refused to cut off
 
@@ -114,9 +123,13 @@ class Segment:
     def create(self) -> None:
         """Create the files, durably."""
         make_directory(self._fs, self._directory)
+        self.create_files()
+        sync_directory(self._fs, self._directory)
+
+    def create_files(self) -> None:
+        """Create the files. The caller syncs the directory."""
         for path in (self.keys_path, self.values_path):
             create_file(self._fs, path).close()
-        sync_directory(self._fs, self._directory)
 
     def load(self) -> list[Entry]:
         """Measure existing files, and return their entries. Raises StorageUnusableError."""
@@ -130,8 +143,8 @@ class Segment:
         return entries
 
     def entries(self) -> list[Entry]:
-        """Return the valid entries whose records are within the file. Raises OSError."""
-        data = self._fs.read_all(self.keys_path) if self.keys_bytes else b""
+        """Return the readable, valid entries whose records are within the file. Raises OSError."""
+        data = b"".join([part or bytes(_BLOCK_BYTES) for part in self._read_keys()])
         # The segment's number seeds the checksum, so that zeros and misplaced blocks are invalid.
         seed, end = self.number, self.values_bytes
         packed = _ENTRY.iter_unpack(data[: len(data) - len(data) % ENTRY_BYTES])
@@ -144,11 +157,12 @@ class Segment:
         if self.keys_bytes:
             with closing(open_file(self._fs, self.keys_path)) as file:
                 try:
-                    data = self._fs.read_all(self.keys_path)
+                    parts = self._read_keys()
                 except OSError as error:
                     raise unreadable(self.keys_path, error) from error
                 with suppress(DiskFullError):  # the file system does not write in place
-                    overwrite_fully(file, self.keys_path, 0, data)
+                    for number, part in enumerate(parts):
+                        overwrite_fully(file, self.keys_path, number * _BLOCK_BYTES, part)
                 sync_file(file, self.keys_path)
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> list[Entry]:
@@ -190,6 +204,25 @@ class Segment:
                 continue
             except OSError as error:
                 raise storage_error(path, "remove", error) from error
+
+    def _read_keys(self) -> list[bytes]:
+        """Return the content of the keys file or, if the disk cannot read all of it, each of its
+        blocks. Unreadable ones are empty. Raises OSError."""
+        try:
+            return [self._fs.read_all(self.keys_path)] if self.keys_bytes else []
+        except OSError as error:
+            if not is_bad_block(error):
+                raise
+        return [self._read_block(offset) for offset in range(0, self.keys_bytes, _BLOCK_BYTES)]
+
+    def _read_block(self, offset: int) -> bytes:
+        try:
+            return self._fs.read_at(self.keys_path, offset, _BLOCK_BYTES)
+        except OSError as error:
+            if not is_bad_block(error):
+                raise
+        self.has_bad_keys = True
+        return b""
 
     def _write(self, records: bytes, entries: bytes) -> None:
         append_durably(self._fs, self.values_path, records)

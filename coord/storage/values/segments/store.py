@@ -69,6 +69,7 @@ class SegmentStore:
         self._unreadable: set[int] = set()  # segments whose evacuation met a read error
         self._unwiped: list[int] | None = None  # None between rewrites
         self._is_full = False  # the last write found no space
+        self._is_complete = False  # as of the last call of `maintain`
         self.size_bytes = self.reusable_bytes = 0
         names = self._names()
         self._deletions = Deletions(fs, directory, segment_bytes // 128)
@@ -120,6 +121,7 @@ class SegmentStore:
 
     def maintain(self, spare_bytes: int, *, complete: bool) -> bool:
         """See `ValueStore.maintain`. A damaged segment stays until the store is `complete`."""
+        self._is_complete = complete
         if not self._segments:
             return False
         self._check_owned()
@@ -152,7 +154,10 @@ class SegmentStore:
         if not unwiped:
             return False
         running = self._evacuating[0] if self._evacuating else None
-        self._evacuate_some(running or self._segments[unwiped[0]])
+        segment = running or self._segments[unwiped[0]]
+        if segment.has_bad_keys and not self._is_complete:  # it may have the only copy of a value
+            raise OSError(f"{segment.keys_path} has a read error, and values are still missing")
+        self._evacuate_some(segment)
         self._unwiped = unwiped
         return True
 
@@ -175,8 +180,8 @@ class SegmentStore:
             self._index(
                 segment, [one for one in entries if one[1] not in dead] if dead else entries
             )
-        for number in set(deletions.numbers).difference(numbers):
-            deletions.discard(number)
+        if removed := sorted(set(deletions.numbers).difference(numbers)):
+            self._remove_again(removed)
         if numbers:
             last = self._segments[numbers[-1]]
             last.secure()
@@ -188,6 +193,18 @@ class SegmentStore:
         for segment in list(self._segments.values())[-Readers.CAPACITY :]:
             self._readers.prepare(segment.values_path)
         self._measure()
+
+    def _remove_again(self, numbers: list[int]) -> None:
+        """Make earlier removals durable. After a failed sync, another one would not write them,
+        and a power cut would bring erased values back. So the names have to change once more."""
+        with suppress(DiskFullError):  # the next start tries again
+            for number in numbers:
+                segment = Segment(self._fs, self._directory, number)
+                segment.create_files()
+                segment.remove(urgently=False)
+            sync_directory(self._fs, self._directory)
+            for number in numbers:
+                self._deletions.discard(number)
 
     # Records
 
@@ -307,6 +324,9 @@ class SegmentStore:
     def _remove(self, segments: list[Segment]) -> None:
         if not segments:
             return
+        for segment in segments:
+            self._deletions.add_removal(segment.number)
+        self._save_deletions()
         for segment in segments:
             if segment is self._head:
                 self._head = None

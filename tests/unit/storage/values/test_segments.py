@@ -15,6 +15,7 @@ from coord.storage.values.segments.reading import Readers
 from coord.storage.values.segments.segment import ENTRY_BYTES
 from coord.storage.values.segments.store import SegmentStore
 from coord.storage.wal import DiskFullError, OsFileSystem, SyncFailedError
+from coord.storage.wal.errors import StorageUnusableError
 from tests.support.segment_trials import PATH, settle, values
 
 VALUES = values(range(200), 1_000)
@@ -314,3 +315,87 @@ def test_a_store_whose_only_segment_is_empty_or_zeroed_accepts_writes(
     settle(store)
     store.write(VALUES)
     assert opened(disk).read(KEYS) == list(VALUES.values())
+
+
+def fail_reads(
+    patch: pytest.MonkeyPatch, disk: SimDisk, path: str, code: int = errno.EIO, block: int = 0
+) -> None:
+    """Make every read fail that includes a block of a file."""
+    read_at = disk.read_at
+
+    def failing(name: str, offset: int = 0, length: int = 1 << 30) -> bytes:
+        if name == path and offset <= block * 4_096 < offset + length:
+            raise OSError(code, "cannot read")
+        return read_at(name, offset, length)
+
+    patch.setattr(disk, "read_at", failing)
+    patch.setattr(disk, "read_all", failing)
+
+
+def test_a_bad_block_among_the_keys_costs_only_its_values(monkeypatch: pytest.MonkeyPatch) -> None:
+    disk = Disk()
+    opened(disk).write(VALUES)
+    fail_reads(monkeypatch, disk, f"{FIRST}.keys", block=1)
+    store = opened(disk)
+    missing = {key: VALUES[key] for key in KEYS if key not in store}
+    assert list(missing) == KEYS[4_096 // ENTRY_BYTES : 8_192 // ENTRY_BYTES + 1]
+
+    assert not store.maintain(0, complete=False)
+    with pytest.raises(OSError, match="values are still missing"):
+        store.rewrite()
+    assert opened(disk.clone()).read(KEYS) == list(VALUES.values()), "the error may be temporary"
+
+    store.write(missing)  # the repair
+    store.maintain(1 << 30, complete=True)
+    while store.rewrite():
+        pass
+    assert f"{FIRST}.keys" not in disk.paths()
+    assert opened(disk).read(KEYS) == list(VALUES.values())
+
+
+def test_unreadable_deletions_cannot_return_and_delete_newer_values(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    disk = Disk()
+    fill(opened(disk)).delete(KEYS)
+    with monkeypatch.context() as patch:
+        fail_reads(patch, disk, f"{PATH}/deleted")
+        opened(disk).write(VALUES)
+    assert opened(disk.clone()).read(KEYS) == list(VALUES.values())
+
+
+@pytest.mark.parametrize("path", [f"{FIRST}.keys", f"{PATH}/deleted"])
+def test_a_lack_of_permissions_prevents_a_start(
+    disk: Disk, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    opened(disk).delete(KEYS[:1])
+    fail_reads(monkeypatch, disk, path, errno.EACCES)
+    with pytest.raises(StorageUnusableError, match=path):
+        opened(disk)
+
+
+def test_a_wiped_segment_stays_removed_after_a_failed_sync_and_a_power_cut(disk: Disk) -> None:
+    def fail_after_the_removal(call: str, _: str) -> OSError | None:
+        is_due = call == "fsync_dir" and f"{FIRST}.values" not in disk.paths()
+        return OSError(errno.EIO, "I/O error") if is_due else None
+
+    store, disk.fault = opened(disk), fail_after_the_removal
+    store.delete(KEYS[:1])
+    with pytest.raises(SyncFailedError):
+        list(iter(store.rewrite, False))
+    disk.fault = None
+    list(iter(opened(disk).rewrite, False))
+    disk.crash(Random(0))
+    assert not [path for path in disk.paths() if VALUES[KEYS[0]] in disk.get(path)]
+    assert opened(disk).read(KEYS) == [None, *list(VALUES.values())[1:]]
+
+
+def test_a_start_repeats_only_the_latest_removals() -> None:
+    disk = Disk()
+    store = SegmentStore(disk, PATH)
+    for key in KEYS[:100]:
+        store.write({key: VALUES[key]})
+        store.delete([key])
+    before = disk.changes
+    SegmentStore(disk, PATH)
+    assert 0 < disk.changes - before < 4 * 40
