@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from pathlib import Path
 from types import TracebackType
-from typing import Any, cast
+from typing import cast
 
 from coord.client.lost import LostEvent
 from coord.client.offers import SET_WORKER, WorkerOffer
@@ -42,6 +42,7 @@ from coord.common.records import dataclass
 from coord.embedded.owners import Owner
 from coord.pb import common_pb2
 from coord.pb import session_pb2 as pb
+from coord.pb.journal_pb2 import WriteJournalRequest
 
 _SERVICE = "/coord.v1.Sessions/"
 OPEN_SESSION = ClientMethod(_SERVICE + "Open", pb.OpenSessionRequest, pb.OpenSessionResponse)
@@ -491,7 +492,7 @@ class Writer:
                 request, sent_at_s = ticket.request(method, build), clock.now_s()
                 if not method.renews:  # only journal writes do
                     return await self._caller.call(method, request, deadline, wait_ms=wait_ms)
-                with self.step_writes.timed(len(cast(Any, request).items)):
+                with self.step_writes.timed(cast(WriteJournalRequest, request)):
                     reply = await self._caller.call(method, request, deadline)
                 self._keeper.logged(session, sent_at_s)
                 return reply

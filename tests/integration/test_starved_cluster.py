@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from contextlib import asynccontextmanager
 
 import pytest
@@ -25,7 +26,8 @@ SLOTS, STEPS, HOUR_MS = 2_000, 10, 3_600_000
 class Fleet:
     """A node that takes `step_s` for each step and `write_s` for each write, and one worker."""
 
-    def __init__(self):
+    def __init__(self, slots=SLOTS, outcome=b""):
+        self._slots, self._outcome = slots, outcome
         self.step_s = self.write_s = 0.0
         self.started, self.finished = [], 0
         self.may_step = asyncio.Event()
@@ -44,7 +46,7 @@ class Fleet:
     async def _run(self, work, task):
         for step in range(STEPS):
             await self.may_step.wait()
-            await self.client.journal.record(task, str(step))
+            await self.client.journal.record(task, str(step), self._outcome)
         await work.complete(task)
         self.finished += 1
 
@@ -59,7 +61,7 @@ class Fleet:
         async with (
             local_node(wiring={"interceptors": [self.delay]}) as node,
             Client(node.address, timeout_ms=HOUR_MS) as self.client,
-            self.client.tasks.work(["q"], slots=SLOTS, lease_ttl_ms=HOUR_MS) as self.work,
+            self.client.tasks.work(["q"], slots=self._slots, lease_ttl_ms=HOUR_MS) as self.work,
             asyncio.TaskGroup() as group,
         ):
             serving = group.create_task(self._serve(self.work))
@@ -96,6 +98,46 @@ async def test_a_failover_or_a_slow_disk_does_not_limit_a_worker(runs, slow_for_
         await fleet.submit(200)
         await asyncio.sleep(0.1)
         assert len(fleet.started) == runs + 200
+
+
+@pytest.mark.slow
+async def test_large_outcomes_limit_a_worker_although_few_fit_into_a_write():
+    async with Fleet(outcome=random.Random(0).randbytes(32_000)).running() as fleet:
+        fleet.step_s = 0.03
+        await fleet.submit(200)
+        await asyncio.sleep(5)
+        await fleet.submit(200)
+        await asyncio.sleep(1)
+        assert len(fleet.started) == 200
+
+
+async def test_the_limit_does_not_grow_while_a_write_is_overdue():
+    async with Fleet().running() as fleet:
+        fleet.write_s = 1.5
+        await fleet.submit(120)
+        await eventually(lambda: fleet.work._slots.is_limited)
+        fleet.write_s = 0.5
+        await asyncio.sleep(1.6)  # a prompt write is in flight now
+        fleet.write_s = 60
+        await fleet.submit(500)
+        await asyncio.sleep(30)
+        assert len(fleet.started) < 200
+        fleet.write_s = 0
+        fleet.may_step.clear()
+        await asyncio.sleep(60)
+        assert len(fleet.started) == 620
+
+
+async def test_a_worker_with_few_slots_reports_no_limit(caplog):
+    async with Fleet(slots=10).running() as fleet:
+        fleet.may_step.clear()
+        await fleet.client.tasks.submit_many([TaskSpec("other")])
+        (task,) = await fleet.client.tasks.claim(["other"], lease_ttl_ms=HOUR_MS)
+        fleet.write_s = 2
+        for turn in range(3):
+            record = fleet.client.journal.record
+            await asyncio.gather(*[record(task, f"{turn}.{step}") for step in range(100)])
+        assert "starts fewer tasks" not in caplog.text
 
 
 @pytest.mark.parametrize("claim", ["not started", "refused as busy"])

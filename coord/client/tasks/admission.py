@@ -49,6 +49,8 @@ class Admission:
 
     def _lower(self) -> None:
         slots = self._slots
+        if slots.total <= MANY_STEPS:
+            return
         if not slots.is_limited:
             logging.getLogger("coord").warning(
                 "recording steps takes more than %g s, so this worker starts fewer tasks until it "

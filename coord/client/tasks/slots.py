@@ -38,7 +38,7 @@ class Slots:
     def __init__(self, total: int) -> None:
         self.arrivals = 0  # tasks, since the start
         self.limit: float = math.inf  # of active tasks, while the cluster is congested
-        self._total = total
+        self.total = total
         self._free = total
         self._stated = 0
         self._in_use: set[Key] = set()
@@ -73,7 +73,7 @@ class Slots:
 
     def raise_limit(self, factor: float) -> None:
         """Multiply `limit`, and remove it once it allows all slots."""
-        self.limit = math.inf if self.limit * factor >= self._total else self.limit * factor
+        self.limit = math.inf if self.limit * factor >= self.total else self.limit * factor
 
     def awaits_tasks(self) -> bool:
         """Return whether the node may send a task."""
@@ -81,7 +81,7 @@ class Slots:
 
     def resize(self, total: int) -> bool:
         """Change the number of slots. Return whether a node may still fill removed ones."""
-        change, self._total = total - self._total, total
+        change, self.total = total - self.total, total
         self._free += change
         return change < 0 and self._free < 0 < self._stated
 
@@ -146,7 +146,7 @@ class Slots:
     def settle(self, keys: Iterable[Key]) -> Leaving:
         """Note that the results of these tasks are being sent. `settled` must follow."""
         leaving = [key for key in keys if key in self._in_use and key not in self._kept]
-        early = leaving[: max(0, self._total - self._settling)]
+        early = leaving[: max(0, self.total - self._settling)]
         for key in early if self._lent else ():
             self.reclaim(key)
         self._in_use.difference_update(early)

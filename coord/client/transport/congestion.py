@@ -7,10 +7,12 @@ from contextlib import contextmanager
 from typing import Final
 
 from coord.common import clock
+from coord.pb.journal_pb2 import WriteJournalRequest
 
 SLOW_S: Final = 1.0
 # A smaller write that is slow indicates a slow disk or network, where fewer tasks would not help.
 MANY_STEPS: Final = 100
+_MANY_BYTES: Final = 1536 * 1024  # large outcomes fill a batch with fewer steps
 _SLOW_IN_A_ROW: Final = 2  # a failover delays only one write
 
 
@@ -21,23 +23,32 @@ class StepWrites:
     def __init__(self) -> None:
         self.listeners: list[Callable[[], None]] = []
         self._slow = 0  # consecutive writes
-        self._is_writing = False
+        self._began_s: float | None = None  # the write in flight
 
     @property
     def is_congested(self) -> bool:
-        """True from a slow write until a prompt one, or until nothing is left to write."""
-        return self._slow > 0 and self._is_writing
+        """True while a write is in flight that is overdue, or that follows a large, slow one."""
+        began_s = self._began_s
+        return began_s is not None and (self._slow > 0 or _now_s() - began_s >= SLOW_S)
 
     @contextmanager
-    def timed(self, steps: int) -> Iterator[None]:
+    def timed(self, request: WriteJournalRequest) -> Iterator[None]:
         """Time the write that the block makes, whether or not it succeeds."""
-        began_s, self._is_writing = clock.now_s() - clock.paused_s, True
+        began_s = self._began_s = _now_s()
         try:
             yield
         finally:
-            self._is_writing = False
-            is_slow = steps >= MANY_STEPS and clock.now_s() - clock.paused_s - began_s >= SLOW_S
+            self._began_s = None
+            is_slow = _now_s() - began_s >= SLOW_S and _is_large(request)
             self._slow = self._slow + 1 if is_slow else 0
             if self._slow >= _SLOW_IN_A_ROW:
                 for listener in self.listeners:
                     listener()
+
+
+def _now_s() -> float:
+    return clock.now_s() - clock.paused_s
+
+
+def _is_large(request: WriteJournalRequest) -> bool:
+    return len(request.items) >= MANY_STEPS or request.ByteSize() >= _MANY_BYTES
