@@ -18,6 +18,7 @@ from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import Fault
 from coord.core.invariants import references_in
 from coord.node.codec.snapshot import decode_snapshot
+from coord.node.codec.values import each_ref
 from coord.storage.values.errors import ValueUnavailableError
 from coord.storage.values.front import Values
 
@@ -115,7 +116,7 @@ class ValueChecks:
         if meta.index not in self._snapshots:
             keys = self._snapshots[meta.index] = []
             chunks = node.snapshot_store.read_chunks(meta)
-            for _ in decode_snapshot(chunks, lambda ref: keys.append(ref.key)):
+            for _ in decode_snapshot(chunks, each_ref(lambda ref: keys.append(ref.key))):
                 pass
         for key in self._snapshots[meta.index]:
             if key not in self._written:

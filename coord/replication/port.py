@@ -15,7 +15,7 @@ from typing import Protocol, runtime_checkable
 from coord.common.records import dataclass
 from coord.storage.values.front import Values
 
-OnKey = Callable[[bytes], None]
+OnKeys = Callable[[list[bytes]], None]
 
 
 class Role(StrEnum):
@@ -162,15 +162,15 @@ class ReportsWork(Protocol):
 @runtime_checkable
 class KeepsValues(Protocol):
     """A state machine whose state refers to `values` by key. Replication stores them, fetches them
-    and collects the garbage. `on_key` is called for each reference in a snapshot."""
+    and collects the garbage. `on_keys` gets the keys in a snapshot, a few at a time."""
 
     values: Values
 
-    def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
+    def begin_snapshot(self, on_keys: OnKeys | None = None) -> SnapshotSource:
         """See `StateMachine.begin_snapshot`."""
         ...
 
-    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
+    def load(self, chunks: Iterable[bytes], on_keys: OnKeys | None = None) -> Callable[[], None]:
         """See `LoadsAside.load`."""
         ...
 

@@ -32,8 +32,8 @@ BUGS = {
     "a write starts a new journal": (f"{STATE}.Storage.unseal", lambda *_: None),
     "outcomes change places": (f"{STATE}.pack", other_outcomes),
     "a snapshot omits the references": (
-        "coord.node.codec.values._report",
-        lambda original, refs, on_ref: refs,
+        "coord.node.runtime.state_machine._on_refs",
+        lambda original, on_keys: original(on_keys and (lambda keys: on_keys(keys[-1:]))),
     ),
     "sealing leaves the keys of the rows": (
         "coord.core.base.sorted_keys.SortedKeys.remove_adjacent",

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from hashlib import sha256
 
 from chaos.sim.nodes.machine import FrozenCommands, LogMachine
-from coord.replication.port import OnKey
+from coord.replication.port import OnKeys
 from coord.storage.values.front import Values
 from coord.storage.values.writer import ValueLimits
 
@@ -39,15 +39,15 @@ class ValueMachine(LogMachine):
         self.values.note_referenced(sum(size for size, _ in self.commands))
         return index
 
-    def begin_snapshot(self, on_key: OnKey | None = None) -> FrozenCommands:
-        for _, key in self.commands if on_key else ():
-            on_key(key)  # type: ignore[misc]
+    def begin_snapshot(self, on_keys: OnKeys | None = None) -> FrozenCommands:
+        if on_keys is not None:
+            on_keys([key for _, key in self.commands])
         return super().begin_snapshot()
 
-    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
+    def load(self, chunks: Iterable[bytes], on_keys: OnKeys | None = None) -> Callable[[], None]:
         loaded = ValueMachine()
         loaded.restore(chunks)
-        loaded.begin_snapshot(on_key)
+        loaded.begin_snapshot(on_keys)
 
         def put_in_place() -> None:
             self.digest, self.commands = loaded.digest, loaded.commands

@@ -44,7 +44,7 @@ from coord.replication.port import (
     DigestSource,
     Member,
     NotLeaderError,
-    OnKey,
+    OnKeys,
     ReplicationError,
     SnapshotSource,
 )
@@ -132,9 +132,9 @@ class ObservedHost:
         self._port.machine_applied(index, term, data, applied)
         return applied
 
-    def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
+    def begin_snapshot(self, on_keys: OnKeys | None = None) -> SnapshotSource:
         self._port.machine_froze()
-        return self.inner.begin_snapshot(on_key)
+        return self.inner.begin_snapshot(on_keys)
 
     def begin_digest(self) -> DigestSource:
         return self.inner.begin_digest()
@@ -142,8 +142,8 @@ class ObservedHost:
     def restore(self, chunks: Iterable[bytes]) -> None:
         self.load(chunks)()
 
-    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
-        put_in_place = self.inner.load(chunks, on_key)
+    def load(self, chunks: Iterable[bytes], on_keys: OnKeys | None = None) -> Callable[[], None]:
+        put_in_place = self.inner.load(chunks, on_keys)
 
         def loaded() -> None:
             put_in_place()

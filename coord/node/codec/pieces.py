@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgpack
 
 from coord.core.base.sizes import weight_of
-from coord.node.codec.values import OnRef, ref_packer, ref_unpacker
+from coord.node.codec.values import OnRefs, ref_packer, ref_unpacker
 
 _BYTES_HEAD: Final = struct.Struct(">BI")
 _TEXT_32: Final = 0xDB
@@ -20,10 +20,10 @@ _BYTES_32: Final = 0xC6
 _FEWEST_BYTES: Final = 65_536  # from this size on, msgpack uses a four-byte length
 
 
-def pack_pieces(value: Any, piece_bytes: int, on_ref: OnRef | None = None) -> Iterator[bytes]:
+def pack_pieces(value: Any, piece_bytes: int, on_refs: OnRefs | None = None) -> Iterator[bytes]:
     """Yield pieces of `piece_bytes` or slightly more; the last one may be smaller. `value` has the
     form that rows have."""
-    packer = msgpack.Packer(autoreset=False, default=ref_packer(on_ref))
+    packer = msgpack.Packer(autoreset=False, default=ref_packer(on_refs))
     yield from _pack(packer, value, max(piece_bytes, _FEWEST_BYTES))
     if packer.getbuffer().nbytes:
         yield packer.bytes()
@@ -63,9 +63,9 @@ class PieceUnpacker:
     """An unpacker for the pieces of one value. It raises the errors of msgpack for invalid
     bytes."""
 
-    def __init__(self, on_ref: OnRef | None = None) -> None:
+    def __init__(self, on_refs: OnRefs | None = None) -> None:
         self._unpacker = msgpack.Unpacker(
-            use_list=False, strict_map_key=False, max_buffer_size=0, ext_hook=ref_unpacker(on_ref)
+            use_list=False, strict_map_key=False, max_buffer_size=0, ext_hook=ref_unpacker(on_refs)
         )
         self._fed = 0
         self._values: list[Any] = []

@@ -26,7 +26,7 @@ from coord.common.checksum import crc32
 from coord.core.base.sizes import weight_of
 from coord.node.codec.errors import SnapshotDamagedError
 from coord.node.codec.pieces import PieceUnpacker, pack_pieces
-from coord.node.codec.values import OnRef, ref_packer, ref_unpacker
+from coord.node.codec.values import OnRefs, ref_packer, ref_unpacker
 
 FORMAT: Final = 1
 _MAGIC: Final = b"CSNP"
@@ -60,14 +60,14 @@ class SnapshotEncoder:
     """The snapshot encoder: it converts rows to chunks, a slice of work at a time. It is a
     `coord.replication.port.SnapshotSource`.
 
-    The rows that wait to be packed are references to values of the state, not copies. `on_ref`
-    is called for each `Ref` that is packed."""
+    The rows that wait to be packed are references to values of the state, not copies. `on_refs`
+    gets the references that are packed."""
 
     __slots__ = (
         "_ended",
         "_exhausted",
         "_number",
-        "_on_ref",
+        "_on_refs",
         "_packer",
         "_piece",
         "_pieces",
@@ -77,10 +77,10 @@ class SnapshotEncoder:
         "_total",
     )
 
-    def __init__(self, source: RowSource, on_ref: OnRef | None = None) -> None:
-        self._on_ref = on_ref
+    def __init__(self, source: RowSource, on_refs: OnRefs | None = None) -> None:
+        self._on_refs = on_refs
         self._source = source
-        self._packer = msgpack.Packer(autoreset=False, default=ref_packer(on_ref))
+        self._packer = msgpack.Packer(autoreset=False, default=ref_packer(on_refs))
         self._rows: list[NamedRow] = []  # read but not yet packed
         self._pieces: Iterator[bytes] = iter(())  # of the current large row
         self._piece: bytes | None = None  # the next piece
@@ -102,7 +102,7 @@ class SnapshotEncoder:
             self._packer.reset()
             return self._counted(_ROWS, rows, body)
         if self._rows:
-            self._pieces = pack_pieces(self._rows.pop(0), _TARGET_CHUNK_BYTES, self._on_ref)
+            self._pieces = pack_pieces(self._rows.pop(0), _TARGET_CHUNK_BYTES, self._on_refs)
             self._piece = next(self._pieces)
             return self._next_piece()
         self._ended = True
@@ -173,10 +173,10 @@ class SnapshotEncoder:
         return count
 
 
-def decode_snapshot(chunks: Iterable[bytes], on_ref: OnRef | None = None) -> Iterator[NamedRow]:
+def decode_snapshot(chunks: Iterable[bytes], on_refs: OnRefs | None = None) -> Iterator[NamedRow]:
     """Yield the rows of a snapshot. Only at the end is it certain that the snapshot is complete. So
-    the caller must build the state separately and not use it before the iterator ends. `on_ref` is
-    called for each `Ref` that is unpacked.
+    the caller must build the state separately and not use it before the iterator ends. `on_refs`
+    gets the references that are unpacked.
 
     Raises SnapshotDamagedError and nothing else, whatever the bytes are."""
     total, number, ended = 0, 0, False
@@ -200,12 +200,12 @@ def decode_snapshot(chunks: Iterable[bytes], on_ref: OnRef | None = None) -> Ite
             ended = True
             continue
         if kind == _PIECE:
-            pieces = pieces or PieceUnpacker(on_ref)
+            pieces = pieces or PieceUnpacker(on_refs)
             yield from _piece(pieces, body, number, count)
             if count:
                 pieces = None
         else:
-            yield from _rows(body, number, count, on_ref)
+            yield from _rows(body, number, count, on_refs)
         digest.update(chunk)
         total += count
         number += 1
@@ -234,10 +234,10 @@ def with_row(chunks: Iterable[bytes], row: NamedRow) -> Iterator[bytes]:
         yield _chunk(_END, number + 1, 0, msgpack.packb([total + 1, digest.digest()]))
 
 
-def _rows(body: memoryview, number: int, count: int, on_ref: OnRef | None) -> Iterator[NamedRow]:
+def _rows(body: memoryview, number: int, count: int, on_refs: OnRefs | None) -> Iterator[NamedRow]:
     """Yield the rows of a rows chunk."""
     found = 0
-    for group in _unpack(body, number, on_ref):
+    for group in _unpack(body, number, on_refs):
         name, rows = _named(group, number)
         found += len(rows)
         for row in rows:
@@ -296,14 +296,14 @@ def _open_chunk(chunk: bytes, expected_number: int) -> tuple[int, int, memoryvie
     return kind, rows, body
 
 
-def _unpack(body: memoryview, number: int, on_ref: OnRef | None = None) -> Iterator[Any]:
+def _unpack(body: memoryview, number: int, on_refs: OnRefs | None = None) -> Iterator[Any]:
     """Yield every msgpack value of a body."""
     # Nothing in a body can be longer than the body.
     unpacker = msgpack.Unpacker(
         use_list=False,
         strict_map_key=False,
         max_buffer_size=len(body),
-        ext_hook=ref_unpacker(on_ref),
+        ext_hook=ref_unpacker(on_refs),
     )
     try:
         unpacker.feed(body)

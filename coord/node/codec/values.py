@@ -18,47 +18,50 @@ _REFS_TYPE: Final = 2
 # The class's own constructor checks its arguments, which takes longer than packing a reference.
 _extension: Final = partial(tuple.__new__, msgpack.ExtType)
 
-OnRef = Callable[[Ref], None]
-"""A function that is called for each reference in a snapshot, as often as it occurs."""
+OnRefs = Callable[[bytes], None]
+"""A function that gets all references in a snapshot, as often as they occur. It gets one or more at
+a time, joined in their `PACKED_REF` form. Making a `Ref` would cost more than most uses of it."""
 
 
-def ref_packer(on_ref: OnRef | None = None) -> Callable[[Any], msgpack.ExtType]:
+def each_ref(on_ref: Callable[[Ref], None]) -> OnRefs:
+    """Return an `OnRefs` that calls `on_ref` with each reference."""
+
+    def on_refs(data: bytes) -> None:
+        for ref in Refs(data).unpack():
+            on_ref(ref)
+
+    return on_refs
+
+
+def ref_packer(on_refs: OnRefs | None = None) -> Callable[[Any], msgpack.ExtType]:
     """Return the `default` function with which msgpack packs references."""
 
     def pack(value: Any) -> msgpack.ExtType:
         if type(value) is Ref:
-            if on_ref is not None:
-                on_ref(value)
-            return _extension((_REF_TYPE, PACKED_REF.pack(value.key, value.size, value.crc)))
-        if type(value) is not Refs:
+            code, data = _REF_TYPE, PACKED_REF.pack(value.key, value.size, value.crc)
+        elif type(value) is Refs:
+            code, data = _REFS_TYPE, value.data
+        else:
             raise TypeError(f"a row cannot contain a {type(value).__name__}")
-        _report(value, on_ref)
-        return _extension((_REFS_TYPE, value.data))
+        if on_refs is not None:
+            on_refs(data)
+        return _extension((code, data))
 
     return pack
 
 
-def ref_unpacker(on_ref: OnRef | None = None) -> Callable[[int, bytes], Ref | Refs]:
+def ref_unpacker(on_refs: OnRefs | None = None) -> Callable[[int, bytes], Ref | Refs]:
     """Return the `ext_hook` with which msgpack unpacks references. It raises ValueError."""
 
     def unpack(code: int, data: bytes) -> Ref | Refs:
-        if code == _REFS_TYPE and not len(data) % PACKED_REF.size:
-            return _report(Refs(data), on_ref)
-        if code != _REF_TYPE or len(data) != PACKED_REF.size:
+        is_list = code == _REFS_TYPE and not len(data) % PACKED_REF.size
+        if not is_list and (code != _REF_TYPE or len(data) != PACKED_REF.size):
             raise ValueError(f"extension type {code} with {len(data)} bytes is not a reference")
-        ref = Ref(*PACKED_REF.unpack(data))
-        if on_ref is not None:
-            on_ref(ref)
-        return ref
+        if on_refs is not None:
+            on_refs(data)
+        return Refs(data) if is_list else Ref(*PACKED_REF.unpack(data))
 
     return unpack
-
-
-def _report(refs: Refs, on_ref: OnRef | None) -> Refs:
-    if on_ref is not None:
-        for ref in refs.unpack():
-            on_ref(ref)
-    return refs
 
 
 def plain_of(ref: Ref, stored: bytes) -> bytes:

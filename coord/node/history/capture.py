@@ -10,7 +10,7 @@ import msgpack
 import structlog
 
 from coord.core.base.request import Event
-from coord.core.base.values import Ref, Value, ref_of
+from coord.core.base.values import Value, ref_of
 from coord.core.costs.ancestry import ancestry_of
 from coord.core.history.state import HistorySettings, history_tables
 from coord.core.journal.queries import journal_of
@@ -67,7 +67,7 @@ class Capture:
         self.gaps: list[Gap] = []
         self.row_bytes = self.queued_bytes = 0
         self._values = values
-        self._refs: list[Ref] = []
+        self._refs: list[bytes] = []  # each in its packed form, which starts with its `HELD` entry
         self._pack: Callable[[Any], bytes] = msgpack.Packer(
             default=ref_packer(self._refs.append)
         ).pack
@@ -351,7 +351,7 @@ class Capture:
         packed_head, refs, held = sealed(self._pack(head)), self._refs, b""
         packed_body = None if body is None else sealed(self._pack(body))
         if refs:
-            held = b"".join([HELD.pack(ref.key, ref.size) for ref in refs])
+            held = b"".join([ref[: HELD.size] for ref in refs])
             refs.clear()
             self._values.hold(held)
         self.rows.append((*key, terms, error, packed_head, packed_body, held, serials))

@@ -33,9 +33,9 @@ class Census:
         """Return whether a segment has been measured since its last change."""
         return number in self._measured and self._measured[number][0] == segment.version
 
-    def measure(self, number: int, segment: Segment) -> None:
+    def measure(self, number: int, segment: Segment, budget_bytes: int) -> None:
         """Bring the figures of a segment up to date."""
-        self._measured[number] = segment.version, contents_of(segment)
+        self._measured[number] = segment.version, contents_of(segment, budget_bytes)
 
     def choose(
         self, segments: Sequence[tuple[Extent, Segment]], adopted: Container[bytes]

@@ -30,6 +30,9 @@ STATES: Final = {
 HELD: Final = struct.Struct(f">{KEY_BYTES}sI")
 """The key and the size of a value that a record refers to."""
 
+MIN_VALUE_BYTES: Final = 4_096
+"""The least that a value counts for, so that the budget also bounds the memory for the keys."""
+
 _CRC_BYTES: Final = 4
 _UNPACK_REF: Final = ref_unpacker()
 

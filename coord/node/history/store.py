@@ -476,13 +476,13 @@ class Store:
 
     def _measure(self) -> bool:
         """Update the census. Return False if that is too much for one write, as after a start."""
-        room = _MAX_MEASURED_BYTES
+        room, budget = _MAX_MEASURED_BYTES, self._settings.budget_bytes
         for extent, segment in list(self.newest_first())[::-1]:
             if not self._census.is_current(extent.number, segment):
                 if room <= 0:
                     return False
                 room -= segment.size_bytes
-                self.attempt(extent, self._census.measure, extent.number, segment)
+                self.attempt(extent, self._census.measure, extent.number, segment, budget)
         return True
 
     def _choose(self, adopted: Container[bytes] | None) -> Eviction | None:

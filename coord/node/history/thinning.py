@@ -16,17 +16,17 @@ from coord.common.records import NamedTuple
 from coord.node.history.catalog import Extent
 from coord.node.history.chunk_table import reachable
 from coord.node.history.consumers import PART, PREFIX, UNKNOWN
-from coord.node.history.records import HELD, DamagedError
+from coord.node.history.records import HELD, MIN_VALUE_BYTES, DamagedError
 from coord.node.history.segment import Segment
-from coord.node.history.values import MIN_VALUE_BYTES
 
 _ROW_BYTES: Final = 100  # of a record's keys and index entries
 _CHUNK_BYTES: Final = 40
+_SAMPLED_VALUES: Final = 16_384  # of those that fill the budget; the error is about 1%
 _MAX_TENANTS: Final = 256  # of a segment; smaller ones count only toward their queue
 
 
 class Contents(NamedTuple):
-    """The bytes in a database, and the `HELD` entries, by the path of their consumer."""
+    """The bytes in a database, and a sample of the `HELD` entries, by the consumer's path."""
 
     sizes: Counter[str]
     held: dict[str, bytes]
@@ -39,11 +39,11 @@ class Contents(NamedTuple):
             for key, size in HELD.iter_unpack(held):
                 if key in adopted and key not in counted:
                     counted.add(key)
-                    sizes[path] += max(size, MIN_VALUE_BYTES)
+                    sizes[path] += size
         return sizes
 
 
-def contents_of(segment: Segment) -> Contents:
+def contents_of(segment: Segment, budget_bytes: int) -> Contents:
     """Measure what each consumer has in a segment."""
     db, sizes, held = segment.db, Counter[str](), dict[str, bytearray]()
     rows = f"length(head) + length(search) + length(error) + length(body) + {_ROW_BYTES}"
@@ -65,8 +65,21 @@ def contents_of(segment: Segment) -> Contents:
     for path, number in found:
         sizes[path if path in named else path[: 2 * PART]] += int(number)
     for path, entries in values:
-        held.setdefault(path if path in named else path[: 2 * PART], bytearray()).extend(entries)
+        sample = _sampled(entries, budget_bytes // _SAMPLED_VALUES)
+        held.setdefault(path if path in named else path[: 2 * PART], bytearray()).extend(sample)
     return Contents(sizes, {path: bytes(entries) for path, entries in held.items()})
+
+
+def _sampled(held: bytes, unit_bytes: int) -> bytes:
+    """Return `HELD` entries with the same expected total, none smaller than `unit_bytes`. Python's
+    salted hash chooses among smaller values: the same ones in each segment, and none that users
+    could predict."""
+    unit = max(unit_bytes, MIN_VALUE_BYTES)
+    return b"".join(
+        HELD.pack(key, max(size, unit))
+        for key, size in HELD.iter_unpack(held)
+        if hash(key) % unit < max(size, MIN_VALUE_BYTES)
+    )
 
 
 def copy_others(source: Segment, target: Segment, evicted: Sequence[str]) -> int:

@@ -7,19 +7,13 @@ collection with their last record."""
 from __future__ import annotations
 
 import asyncio
-from typing import Final
 
-from coord.node.history.records import HELD
+from coord.node.history.counts import Counts
+from coord.node.history.records import HELD, MIN_VALUE_BYTES
 from coord.storage.values.errors import ValueUnavailableError
 from coord.storage.values.front import Values
 from coord.storage.values.port import count_within
 from coord.storage.values.search import MAX_KEYS
-
-MIN_VALUE_BYTES: Final = 4_096
-"""The least that a value counts for, so that the budget also bounds the memory for the keys."""
-
-_ONE: Final = 1 << 32  # one more reference; the bits below it are the size
-_ONE_SMALL: Final = _ONE + MIN_VALUE_BYTES  # most values share this object
 
 
 def counted_bytes(held: bytes) -> int:
@@ -33,36 +27,22 @@ class HeldValues:
     def __init__(self, values: Values) -> None:
         self._values = values
         self._inventory = values.inventory
-        # A key is in only one of these, so its adoption takes no further memory.
-        self._counts: dict[bytes, int] = {}
-        self._adopted: dict[bytes, int] = {}
+        self._counts = Counts()
         self._of_segments: dict[int, bytearray] = {}
-        self.adopted_bytes = 0
-        values.adopt, values.adopted = self._adopt, self._adopted
+        values.adopt, values.adopted = self._counts.adopt, self._counts
+
+    @property
+    def adopted_bytes(self) -> int:
+        """What the adopted values count for."""
+        return self._counts.adopted_bytes
 
     def hold(self, held: bytes | bytearray) -> None:
         """Count references."""
-        for key, size in HELD.iter_unpack(held):
-            counts = self._adopted if key in self._adopted else self._counts
-            if key in counts:
-                counts[key] += _ONE
-            else:
-                counts[key] = _ONE + size if size > MIN_VALUE_BYTES else _ONE_SMALL
+        self._counts.hold(held)
 
     def release(self, held: bytes | bytearray) -> None:
         """Undo `hold`."""
-        garbage = []
-        for key, _ in HELD.iter_unpack(held):
-            counts = self._adopted if key in self._adopted else self._counts
-            left = counts[key] - _ONE
-            if left >= _ONE:
-                counts[key] = _ONE_SMALL if left == _ONE_SMALL else left
-                continue
-            del counts[key]
-            if counts is self._adopted:
-                self.adopted_bytes -= left
-                garbage.append(key)
-        if garbage:
+        if garbage := self._counts.release(held):
             self._inventory.add_stored(garbage)
             self._inventory.sweep_again()
 
@@ -95,16 +75,16 @@ class HeldValues:
             with values.pin(keys[:count]):
                 for key, stored in zip(keys, found, strict=False):
                     if self._lacks(key):  # its record may have been erased meanwhile
-                        self._adopt([key])
+                        self._counts.adopt([key])
                         values.writer.add(key, stored)
                 await self._sync()
             del keys[:count]
 
     def _lacks(self, key: bytes) -> bool:
         is_missing = key in self._inventory.missing
-        if key in self._adopted:
+        if key in self._values.adopted:
             return is_missing
-        return key in self._counts and (is_missing or key not in self._inventory)
+        return self._counts.is_held(key) and (is_missing or key not in self._inventory)
 
     async def _sync(self) -> None:
         outcomes: asyncio.Queue[Exception | None] = asyncio.Queue(1)
@@ -112,13 +92,3 @@ class HeldValues:
         while await outcomes.get():  # the disk is full
             await asyncio.sleep(self._values.limits.flush_s)
             self._values.writer.sync(outcomes.put_nowait)
-
-    def _adopt(self, garbage: list[bytes]) -> list[bytes]:
-        rest = []
-        for key in garbage:
-            if (count := self._counts.pop(key, None)) is not None:
-                self._adopted[key] = count
-                self.adopted_bytes += count % _ONE
-            elif key not in self._adopted:
-                rest.append(key)
-        return rest

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from coord.core.base.values import Ref
 from coord.node.codec.snapshot import SnapshotEncoder
+from coord.node.codec.values import each_ref
 from coord.node.history.archive import ArchiveReader
 from coord.node.history.store import ERRORS
 from coord.node.recovery.errors import RecoveryError
@@ -84,7 +85,9 @@ def count_missing_values(node: StoppedNode) -> int:
     """Return how many values of the state a recovery would lack. This reads all of them."""
     refs: set[Ref] = set()
     if node.machine.state.ctx.refs.count:
-        with contextlib.closing(SnapshotEncoder(node.machine.freeze(), refs.add)) as encoder:
+        with contextlib.closing(
+            SnapshotEncoder(node.machine.freeze(), each_ref(refs.add))
+        ) as encoder:
             while encoder.next_chunk() is not None:
                 pass
     return sum(node.read_values(keys).count(None) for keys in _batches(refs))

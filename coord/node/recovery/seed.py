@@ -22,6 +22,7 @@ from coord.core.machine import Machine
 from coord.core.snapshot import META
 from coord.node.codec.errors import CodecError
 from coord.node.codec.snapshot import decode_snapshot, with_row
+from coord.node.codec.values import each_ref
 from coord.node.recovery.errors import RecoveryError
 from coord.replication.epoch import RANDOM_BITS, epoch_of, restored_incarnation
 from coord.replication.membership import encode_members
@@ -123,7 +124,7 @@ def _copy_state(
     state = Machine().state
     known = {META, RESTORED, *(table.name for table in state.tables())}
     try:
-        for name, row in decode_snapshot(chunks, refs.add):
+        for name, row in decode_snapshot(chunks, each_ref(refs.add)):
             if name not in known:
                 raise RecoveryError(
                     f"{source.name} is from a newer build: it has an unknown table {name!a}; "

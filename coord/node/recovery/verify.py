@@ -10,7 +10,7 @@ from coord.core.base.values import Ref, key_of
 from coord.core.machine import Machine
 from coord.node.codec.errors import ValueDamagedError
 from coord.node.codec.snapshot import decode_snapshot
-from coord.node.codec.values import OnRef, plain_of
+from coord.node.codec.values import OnRefs, each_ref, plain_of
 from coord.node.history.archive import ArchiveReader
 from coord.node.history.records import DamagedError
 from coord.node.runtime.gc import building
@@ -31,14 +31,14 @@ def check_level(reader: BackupReader) -> None:
 
 
 def load_state(
-    reader: BackupReader, chunks: Iterable[bytes] | None = None, on_ref: OnRef | None = None
+    reader: BackupReader, chunks: Iterable[bytes] | None = None, on_refs: OnRefs | None = None
 ) -> Machine:
     """Return the state in a backup. `chunks` replaces `reader.chunks()` for a caller that also
     copies them. Raises BackupError."""
     check_level(reader)
     try:
         with building():
-            machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_ref))
+            machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_refs))
     except (BackupError, MemoryError, OSError):
         raise
     except Exception as error:  # rows of any shape can have valid checksums
@@ -90,7 +90,7 @@ def verify(reader: BackupReader) -> Summary:
     """Read a whole backup, and check its values, its history and the digest of its state. Raises
     BackupError."""
     refs: set[Ref] = set()
-    machine = load_state(reader, on_ref=refs.add)
+    machine = load_state(reader, on_refs=each_ref(refs.add))
     for _ in checked_values(reader, refs):
         pass
     for _ in checked_history(reader, refs):

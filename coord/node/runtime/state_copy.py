@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Seque
 from functools import partial
 from typing import Final
 
-from coord.core.base.values import Ref
+from coord.core.base.values import PACKED_REF
 from coord.core.digest import RowDigest
 from coord.core.snapshot import MAX_HELD_BYTES, NamedRow, StateView
 from coord.core.state import State
@@ -114,8 +114,9 @@ class StateCopy:
             self._chunks.append(chunk)
         return chunk is not None
 
-    def _note(self, ref: Ref) -> None:
-        self._sizes[ref.key[0]][ref.key] = ref.size
+    def _note(self, refs: bytes) -> None:
+        for key, size, _ in PACKED_REF.iter_unpack(refs):
+            self._sizes[key[0]][key] = size
 
     def _key_batches(self) -> Iterator[list[bytes]]:
         keys: list[bytes] = []

@@ -11,6 +11,7 @@ from typing import Final
 
 from coord.core.base.request import Event
 from coord.core.base.table import ViewGivenUpError
+from coord.core.base.values import PACKED_REF
 from coord.core.batch import Applied
 from coord.core.digest import Digester
 from coord.core.domain import Domain
@@ -20,10 +21,10 @@ from coord.core.state import State
 from coord.node.codec.commands import Decode, decode
 from coord.node.codec.envelope import BatchCache, to_batch
 from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
-from coord.node.codec.values import OnRef
+from coord.node.codec.values import OnRefs
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.gc import building
-from coord.replication.port import DigestGivenUpError, DigestSource, OnKey, SnapshotSource
+from coord.replication.port import DigestGivenUpError, DigestSource, OnKeys, SnapshotSource
 from coord.storage.values.front import Values
 
 _FIRST_SCHEME: Final = "coord-0.1.0"
@@ -126,11 +127,11 @@ class ReplicatedStateMachine:
         ctx = self.machine.state.ctx
         return ctx.limits.max_expiries_per_batch - ctx.expiries_left >= _HEAVY_EXPIRIES
 
-    def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
+    def begin_snapshot(self, on_keys: OnKeys | None = None) -> SnapshotSource:
         """See `StateMachine.begin_snapshot`."""
         for callback in self._on_snapshot:
             callback()
-        return SnapshotEncoder(self.machine.freeze(), _on_ref(on_key))
+        return SnapshotEncoder(self.machine.freeze(), _on_refs(on_keys))
 
     def begin_digest(self) -> DigestSource:
         """See `StateMachine.begin_digest`."""
@@ -140,10 +141,10 @@ class ReplicatedStateMachine:
         """See `StateMachine.restore`. Raises SnapshotDamagedError or SnapshotFormatError."""
         self.load(chunks)()
 
-    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
+    def load(self, chunks: Iterable[bytes], on_keys: OnKeys | None = None) -> Callable[[], None]:
         """See `LoadsAside.load`. Raises SnapshotDamagedError or SnapshotFormatError."""
         with building():
-            rows = decode_snapshot(chunks, _on_ref(on_key))
+            rows = decode_snapshot(chunks, _on_refs(on_keys))
             machine = Machine.from_rows(rows, domains=self._domains)
 
         def put_in_place() -> None:
@@ -158,5 +159,7 @@ class ReplicatedStateMachine:
         return put_in_place
 
 
-def _on_ref(on_key: OnKey | None) -> OnRef | None:
-    return None if on_key is None else lambda ref: on_key(ref.key)
+def _on_refs(on_keys: OnKeys | None) -> OnRefs | None:
+    if on_keys is None:
+        return None
+    return lambda refs: on_keys([key for key, _, _ in PACKED_REF.iter_unpack(refs)])

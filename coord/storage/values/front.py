@@ -33,7 +33,7 @@ class Values:
         self.replacements: list[str] = []  # why the store had to start again, each time
         # Takes over some of the garbage, which stays in the store, and returns the rest.
         self.adopt: Callable[[list[bytes]], list[bytes]] = lambda garbage: garbage
-        self.adopted: Collection[bytes] = ()
+        self.adopted: Collection[bytes] = ()  # it may change during an iteration
         self.damaged = 0  # copies found damaged or missing since the start
         self.scans = 0  # completed scans for damage
         self._referenced_bytes = 0

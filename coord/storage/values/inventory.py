@@ -54,8 +54,8 @@ class Inventory:
         self._of_state = 0
         self._of_snapshots: dict[int, int] = {}  # by log index
         self._pins: set[Pin] = set()
-        self._unswept: list[bytes] = []  # empty only between sweeps
-        self._later: Iterator[list[bytes]] = iter(())  # the other keys of this sweep
+        self._unswept: list[bytes] | None = None  # possible garbage; None between sweeps
+        self._later: Iterator[list[bytes]] = iter(())  # the rest of this sweep
         self._swept_below = 0
         self._spared_by: set[Pin] = set()  # pins that kept garbage in the last sweep
 
@@ -67,10 +67,6 @@ class Inventory:
 
     def __contains__(self, key: bytes) -> bool:
         return self._marks.get(key) is not None
-
-    def slices(self) -> Iterator[list[bytes]]:
-        """See `Marks.slices`."""
-        return self._marks.slices()
 
     # Keys
 
@@ -106,16 +102,16 @@ class Inventory:
         self._current += 1
         return self._current
 
-    def mark(self, key: bytes) -> None:
-        """Record that the state of a running census refers to a key."""
-        if self._marks.put(key, self._current):
+    def mark(self, keys: Iterable[bytes]) -> None:
+        """Record that the state of a running census refers to these keys."""
+        for key in self._marks.put_all(keys, self._current):
             self.missing[key] = None
 
     def mark_imported(self, key: bytes) -> None:
         """Record that a received snapshot refers to a key."""
         if self._census_of(key) == _GARBAGE:
             self._imported.add(key)
-        self.mark(key)
+        self.mark([key])
 
     def drop_earlier_imports(self) -> None:
         """Make garbage of what abandoned transfers have fetched and the present one does not need.
@@ -164,18 +160,15 @@ class Inventory:
         """Forget up to `most` keys that are garbage and return them, or None if the sweep is
         complete. One call examines a bounded number of keys. Those in `busy` stay."""
         floor = self._floor()
-        if not self._unswept:
+        if self._unswept is None:
             if floor <= self._swept_below and self._spared_by <= self._pins:
                 return None
-            self._later, self._swept_below, self._spared_by = self.slices(), floor, set()
-            self._unswept = next(self._later, [])
+            self._later, self._swept_below, self._spared_by = self._marks.below(floor), floor, set()
+            self._unswept = next(self._later)
         listing = [(pin, pin.keys) for pin in self._pins if pin.keys is not None]
         garbage: list[bytes] = []
-        for _ in range(_SWEEP_SLICE):
-            if not self._unswept:
-                break
+        for _ in range(min(_SWEEP_SLICE, len(self._unswept))):
             key = self._unswept.pop()
-            self._unswept = self._unswept or next(self._later, [])
             census = self._marks.get(key)
             if census is None or census >= floor:
                 continue
@@ -186,13 +179,14 @@ class Inventory:
                 garbage.append(key)
                 if len(garbage) == most:
                     break
+        self._unswept = self._unswept or next(self._later, None)
         return garbage
 
     def watch_sweep(self) -> Callable[[], bool]:
         """Return a function that reports whether all keys that the last census of the state did not
         meet have been swept."""
         census = self._of_state
-        return lambda: self._swept_below >= census and not (self._unswept or self._spared_by)
+        return lambda: self._swept_below >= census and self._unswept is None and not self._spared_by
 
     def sweep_again(self) -> None:
         """Start another sweep after the present one: it has left garbage behind."""

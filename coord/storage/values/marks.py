@@ -14,6 +14,7 @@ _KEY_BYTES: Final = 32
 _RECORD: Final = struct.Struct(f"={_KEY_BYTES}si")
 _DICT_KEYS: Final = 20_000
 _BUCKETS: Final = 65_536  # a search reads 3 KB on average with ten million keys
+_SCANNED_KEYS: Final = 10_000  # for one list of `Marks.below`; about a millisecond
 
 
 class Marks:
@@ -29,17 +30,20 @@ class Marks:
         return len(self._first) + self._packed
 
     def __iter__(self) -> Iterator[bytes]:
-        for keys in self.slices():
-            yield from keys
+        """Yield the keys. The mapping may change meanwhile: every key that stays in it is yielded
+        once."""
+        yield from list(self._first)
+        for bucket in filter(None, self._buckets):
+            yield from [key for key, _ in _RECORD.iter_unpack(bucket)]
 
-    def slices(self) -> Iterator[list[bytes]]:
-        """Yield the keys in lists of bounded length, none of them empty. The mapping may change
-        meanwhile: every key that stays in it is yielded once."""
-        if self._first:
-            yield list(self._first)
-        for bucket in self._buckets:
-            if bucket:
-                yield [key for key, _ in _RECORD.iter_unpack(bucket)]
+    def below(self, limit: int) -> Iterator[list[bytes]]:
+        """Yield the keys with a number below `limit`, in one or more lists. Each takes bounded
+        work, so it may be empty. The mapping may change meanwhile."""
+        yield [key for key, number in self._first.items() if number < limit]
+        step = max(1, self._bucket_count * _SCANNED_KEYS // max(self._packed, _SCANNED_KEYS))
+        for at in range(0, self._bucket_count if self._packed else 0, step):
+            records = _RECORD.iter_unpack(b"".join(self._buckets[at : at + step]))
+            yield [key for key, number in records if number < limit]
 
     def get(self, key: bytes) -> int | None:
         number = self._first.get(key)
@@ -69,6 +73,24 @@ class Marks:
                 return True
         first[key] = number
         return True
+
+    def put_all(self, keys: Iterable[bytes], number: int) -> list[bytes]:
+        """Set the number of many keys, and return the new ones. A snapshot sets all of them, so the
+        common cases make no calls."""
+        first, count, new = self._first, self._bucket_count, []
+        write, size = _RECORD.pack_into, _RECORD.size
+        for key in keys:
+            if key in first:
+                first[key] = number
+                continue
+            if self._packed and len(key) == _KEY_BYTES:
+                bucket = self._buckets[hash(key) % count]
+                if not (at := bucket.find(key)) % size:
+                    write(bucket, at, key, number)
+                    continue
+            if self.put(key, number):
+                new.append(key)
+        return new
 
     def add_unmarked(self, keys: Iterable[bytes]) -> None:
         """Add the unknown keys with the number 0. A start adds all stored keys, so the common case

@@ -6,6 +6,7 @@ scan only reads: a read marks a damaged value as missing, and `Repair` then fetc
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain, islice
 from typing import Final
 
 from coord.storage.values.front import Values
@@ -22,7 +23,7 @@ class Scrub:
     def __init__(self, values: Values) -> None:
         self._values = values
         self._unread: list[bytes] = []
-        self._later: Iterator[list[bytes]] = iter(())
+        self._later: Iterator[bytes] = iter(())
         self._began_at: float | None = None  # None between scans
         self._due_at: float | None = None
         self._reading = False
@@ -35,10 +36,9 @@ class Scrub:
         if now < self._due_at or self._reading or values.writer.pending_bytes >= limits.batch_bytes:
             return
         if self._began_at is None:
-            self._began_at, self._later = now, values.inventory.slices()
-            self._unread = [*values.adopted, *next(self._later, ())]
-        while len(self._unread) < _STEP_KEYS and (keys := next(self._later, None)):
-            self._unread += keys
+            # Adopted keys come last, because that is where the inventory's keys move meanwhile.
+            self._began_at, self._later = now, chain(values.inventory, values.adopted)
+        self._unread += islice(self._later, _STEP_KEYS - len(self._unread))
         if self._unread:
             self._due_at = now + limits.scrub_step_s
             self._step()
@@ -48,8 +48,7 @@ class Scrub:
             values.scans += 1
 
     def _step(self) -> None:
-        keys = self._unread[-_STEP_KEYS:]
-        del self._unread[-_STEP_KEYS:]
+        keys, self._unread = self._unread, []
 
         def read(copies: dict[bytes, bytes | None]) -> None:
             self._reading = False

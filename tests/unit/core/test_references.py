@@ -36,7 +36,7 @@ from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
-from coord.node.codec.values import plain_of
+from coord.node.codec.values import each_ref, plain_of
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 
@@ -204,8 +204,8 @@ def test_a_snapshot_reports_each_reference_in_both_directions() -> None:
     node.do(SubmitTasks([TaskSpec("q", large(number)) for number in (1, 2, 1)]))
     packed: list[Ref] = []
     unpacked: list[Ref] = []
-    encoder = SnapshotEncoder(node.machine.freeze(), packed.append)
-    list(decode_snapshot(iter(encoder.next_chunk, None), unpacked.append))
+    encoder = SnapshotEncoder(node.machine.freeze(), each_ref(packed.append))
+    list(decode_snapshot(iter(encoder.next_chunk, None), each_ref(unpacked.append)))
     assert packed == unpacked == [ref_of(large(number)) for number in (1, 2, 1)]
 
 

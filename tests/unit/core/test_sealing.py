@@ -22,10 +22,12 @@ from coord.core.journal.sealing import (
     SealJournals,
 )
 from coord.core.journal.state import Entry, add_entry
+from coord.core.machine import Machine
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.records import serial_of
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
+from coord.node.codec.values import each_ref
 from tests.unit.core.test_references import BEGUN, DONE, STEP, Node, large
 
 
@@ -69,8 +71,12 @@ def test_a_row_keeps_the_format_of_the_level_that_sealed_it() -> None:
     _, new = with_steps(node, *outcomes[20:])
     node.do(SealJournals((new,)))
     written, read = [], []
-    chunks = iter(SnapshotEncoder(node.machine.freeze(), written.append).next_chunk, None)
-    rows = [row for name, row in decode_snapshot(chunks, read.append) if name == "sealed_journals"]
+    chunks = iter(SnapshotEncoder(node.machine.freeze(), each_ref(written.append)).next_chunk, None)
+    rows = [
+        row
+        for name, row in decode_snapshot(chunks, each_ref(read.append))
+        if name == "sealed_journals"
+    ]
     assert [(row[1], len(row)) for row in rows] == [(2, 26), (4, 6)]
     assert written == read == [ref_of(one) for one in outcomes]
     restored = node.restored()
@@ -97,6 +103,20 @@ def test_a_long_journal_is_sealed_once_its_task_has_completed(
     node.do(SealJournals((serial,)))
     assert (serial in tables.storage.sealed) == is_sealed
     assert tables.entries.of(serial) == entries
+
+
+def test_a_snapshot_keeps_its_moment_while_journals_are_sealed_and_reopened() -> None:
+    node = Node(level=10)
+    outcomes = [large(at, 2_000) for at in range(4)]
+    held, reopened = with_steps(node, *outcomes[:2])
+    _, sealed_later = with_steps(node, *outcomes[2:])
+    node.do(SealJournals((reopened,)))
+    digest, marked = node.machine.digest(), []
+    encoder = SnapshotEncoder(node.machine.freeze(), each_ref(marked.append))
+    node.do(WriteJournal([JournalItem(*held, "more", STEP, large("more", 2_000))]))
+    node.do(SealJournals((reopened, sealed_later)))
+    restored = Machine.from_rows(decode_snapshot(iter(encoder.next_chunk, None)), node.limits)
+    assert (restored.digest(), set(marked)) == (digest, set(map(ref_of, outcomes)))
 
 
 def test_keys_that_resemble_digests_are_unchanged() -> None:

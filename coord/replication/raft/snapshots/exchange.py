@@ -375,7 +375,7 @@ class SnapshotExchange:
         keys: list[bytes] = []
 
         def build(store: SnapshotStore) -> Callable[[], None]:
-            return load(self._machine, store, meta, self._receiver.read_chunks(), keys.append)
+            return load(self._machine, store, meta, self._receiver.read_chunks(), keys.extend)
 
         self._worker.run(build, lambda loaded: self._fetch_values(meta, loaded, keys))
 

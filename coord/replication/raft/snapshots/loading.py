@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 
 from coord.replication.errors import SnapshotUnusableError
-from coord.replication.port import KeepsValues, LoadsAside, OnKey, StateMachine
+from coord.replication.port import KeepsValues, LoadsAside, OnKeys, StateMachine
 from coord.storage.values.inventory import Inventory
 from coord.storage.wal import SnapshotMeta, SnapshotStore
 
@@ -17,10 +17,10 @@ def load(
     store: SnapshotStore,
     meta: SnapshotMeta,
     chunks: Iterable[bytes],
-    on_key: OnKey,
+    on_keys: OnKeys,
 ) -> Callable[[], None]:
     """Build the state of the snapshot, in any thread. Return a function that puts it in place, to
-    be called on the event loop. `on_key` gets the key of each value that the state refers to.
+    be called on the event loop. `on_keys` gets the keys of the values that the state refers to.
 
     If the machine cannot load aside, that function does all the work, and reads from `store`. Both
     steps raise SnapshotUnusableError, after which the node must stop."""
@@ -28,7 +28,7 @@ def load(
         return lambda: _load_in_place(machine, store, meta)
     try:
         if isinstance(machine, KeepsValues):
-            return machine.load(chunks, on_key)
+            return machine.load(chunks, on_keys)
         return machine.load(chunks)
     except Exception as error:
         raise _unusable(meta, error) from error

@@ -19,11 +19,11 @@ from coord.core.tasks.commands.queues import SetQueue
 from coord.core.workflows.definitions.model import Argument
 from coord.core.workflows.queries.views import EventInfo, NodeInfo, NodeShape, WorkflowInfo
 from coord.core.workflows.state.records import Part
-from coord.node.history.records import HELD, Head, Row, sealed
+from coord.node.history.records import HELD, MIN_VALUE_BYTES, Head, Row, sealed
 from coord.node.history.search import list_runs
 from coord.node.history.store import Batch, Store
 from coord.node.history.terms import Filter, run_terms
-from coord.node.history.values import MIN_VALUE_BYTES, HeldValues
+from coord.node.history.values import HeldValues
 from coord.storage.values.front import Values
 from coord.storage.values.upkeep import Upkeep
 
@@ -178,7 +178,7 @@ def test_only_values_that_the_state_has_dropped_count_and_they_end_with_their_la
 
     def collect() -> list[bool]:
         census = upkeep.begin_census()
-        values.inventory.mark(live)
+        values.inventory.mark([live])
         upkeep.state_counted(census)
         while upkeep.collect():
             pass

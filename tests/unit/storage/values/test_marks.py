@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from random import Random
 
 from coord.storage.values import inventory
+from coord.storage.values import marks as marks_module
 from coord.storage.values.marks import Marks
 
 
@@ -17,11 +19,15 @@ def test_it_behaves_like_a_dict() -> None:
         if key in model and rng.random() < 0.5:
             marks.remove(key)
             del model[key]
+        elif replace and rng.random() < 0.5:
+            assert marks.put_all([key, key], number) == [key] * (key not in model)
+            model[key] = number
         else:
             assert marks.put(key, number, replace=replace) == (key not in model)
             model[key] = number if replace else model.get(key, number)
         assert list(map(marks.get, keys)) == list(map(model.get, keys))
         assert (len(marks), sorted(marks)) == (len(model), sorted(model))
+        assert sorted(chain(*marks.below(1))) == sorted(key for key in model if model[key] < 1)
 
 
 def test_stored_keys_are_added_once_in_any_order() -> None:
@@ -35,11 +41,11 @@ def test_stored_keys_are_added_once_in_any_order() -> None:
 
 def test_a_sweep_finds_exactly_the_garbage_in_all_buckets(monkeypatch) -> None:
     monkeypatch.setattr(inventory, "Marks", lambda: Marks(dict_keys=5, buckets=16))
+    monkeypatch.setattr(marks_module, "_SCANNED_KEYS", 30)
     known, keys = inventory.Inventory(), [Random(seed).randbytes(32) for seed in range(200)]
     known.add_stored(keys)
     census = known.begin_census()
-    for key in keys[::2]:
-        known.mark(key)
+    known.mark(keys[::2])
     known.state_counted(census)
     is_swept, garbage = known.watch_sweep(), []
     while not is_swept():

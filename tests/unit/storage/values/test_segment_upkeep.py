@@ -25,8 +25,7 @@ def started(disk: SimDisk, *needed: bytes) -> Node:
     inventory = node.values.inventory
     inventory.add_stored(node.store.keys())
     census = inventory.begin_census()
-    for key in needed:
-        inventory.mark(key)
+    inventory.mark(needed)
     inventory.state_counted(census)
     node.upkeep = Upkeep(node.values)
     return node

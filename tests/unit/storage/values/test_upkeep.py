@@ -67,8 +67,7 @@ class Node:
 
     def snapshot(self, *keys: bytes) -> None:
         census, inventory = self.upkeep.begin_census(), self.values.inventory
-        for key in keys:
-            inventory.mark(key)
+        inventory.mark(keys)
         self._index += 1
         inventory.snapshot_added(self._index, census.number)
         inventory.snapshots_purged(2)
