@@ -37,18 +37,21 @@ class Census:
         """Bring the figures of a segment up to date."""
         self._measured[number] = segment.version, contents_of(segment, budget_bytes)
 
+    def forget(self, number: int) -> None:
+        """Drop the figures of a deleted segment."""
+        self._measured.pop(number, None)
+
     def choose(
         self, segments: Sequence[tuple[Extent, Segment]], adopted: Container[bytes]
     ) -> Eviction | None:
         """Choose among measured segments, which start with the oldest. `adopted` has the keys of
         the values that count against the budget."""
-        self._measured = {one.number: self._measured[one.number] for one, _ in segments}
         for extent, segment in segments[:-1]:  # the space of erased runs costs no consumer a run
             if segment.unused_bytes > max(_MIN_UNUSED_BYTES, segment.size_bytes // 4):
                 return self._eviction(extent, ())
         totals, counted = Counter[str](), set[bytes]()
-        for _, contents in self._measured.values():
-            totals.update(contents.charged(adopted, counted))
+        for extent, _ in segments:
+            totals.update(self._measured[extent.number][1].charged(adopted, counted))
         paths = largest(totals)
         for extent, _ in segments:
             sizes = self._measured[extent.number][1].sizes

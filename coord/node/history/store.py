@@ -462,9 +462,13 @@ class Store:
         for extent, _ in list(self.newest_first()):
             if extent.last_ms < batch.now_ms - batch.settings.retention_ms:
                 self._drop(extent, GapReason.EVICTED)
+        database_bytes, extents = self.usage.database_bytes, self._catalog.extents
+        is_filling = 2 * database_bytes + sum([one.value_bytes for one in extents]) > allowed_bytes
+        if batch.adopted is not None and is_filling and database_bytes <= allowed_bytes:
+            self._measure(1, skip=1)  # or else the first eviction takes seconds of CPU on all nodes
         room = _MAX_MOVED_BYTES
         while room > 0 and self.usage.records and self.usage.database_bytes > allowed_bytes:
-            if batch.adopted is not None and not self._measure():
+            if batch.adopted is not None and not self._measure(_MAX_MEASURED_BYTES):
                 break
             if (eviction := self._choose(batch.adopted)) is None:
                 extent = self._evict_oldest()
@@ -474,10 +478,11 @@ class Store:
             if extent.value_bytes:
                 break
 
-    def _measure(self) -> bool:
-        """Update the census. Return False if that is too much for one write, as after a start."""
-        room, budget = _MAX_MEASURED_BYTES, self._settings.budget_bytes
-        for extent, segment in list(self.newest_first())[::-1]:
+    def _measure(self, room: int, skip: int = 0) -> bool:
+        """Update the census, except for the `skip` newest segments. Return False if that takes more
+        than `room` bytes, as after a start."""
+        budget = self._settings.budget_bytes
+        for extent, segment in list(self.newest_first())[skip:][::-1]:
             if not self._census.is_current(extent.number, segment):
                 if room <= 0:
                     return False
@@ -553,6 +558,7 @@ class Store:
 
     def _delete(self, number: int) -> None:
         self.changed[number] = b""
+        self._census.forget(number)
         if number in self._segments:
             self._segments.pop(number).close()
         if (path := self._path(number)) is not None:

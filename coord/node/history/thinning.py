@@ -55,7 +55,7 @@ def contents_of(segment: Segment, budget_bytes: int) -> Contents:
             query = f"{chunks} SELECT owner AS path, {size} FROM live JOIN chunks USING (digest)"
             found += _by_path(db, query)
         query = "SELECT path, group_concat(hex(entries), '') FROM held JOIN owners USING (revision)"
-        values = [(path, bytes.fromhex(digits)) for path, digits in _by_path(db, query)]
+        values = [(path, _sampled(digits, budget_bytes)) for path, digits in _by_path(db, query)]
     weights = Counter[str]()
     for path, number in found:
         weights[path] += int(number)
@@ -65,19 +65,18 @@ def contents_of(segment: Segment, budget_bytes: int) -> Contents:
     for path, number in found:
         sizes[path if path in named else path[: 2 * PART]] += int(number)
     for path, entries in values:
-        sample = _sampled(entries, budget_bytes // _SAMPLED_VALUES)
-        held.setdefault(path if path in named else path[: 2 * PART], bytearray()).extend(sample)
+        held.setdefault(path if path in named else path[: 2 * PART], bytearray()).extend(entries)
     return Contents(sizes, {path: bytes(entries) for path, entries in held.items()})
 
 
-def _sampled(held: bytes, unit_bytes: int) -> bytes:
-    """Return `HELD` entries with the same expected total, none smaller than `unit_bytes`. Python's
-    salted hash chooses among smaller values: the same ones in each segment, and none that users
-    could predict."""
-    unit = max(unit_bytes, MIN_VALUE_BYTES)
+def _sampled(digits: str, budget_bytes: int) -> bytes:
+    """Return a sample of hexadecimal `HELD` entries, with sizes that have the same expected total.
+    It has all large values. Python's salted hash chooses among the others: the same ones in each
+    segment, and none that users could predict."""
+    unit = max(budget_bytes // _SAMPLED_VALUES, MIN_VALUE_BYTES)
     return b"".join(
         HELD.pack(key, max(size, unit))
-        for key, size in HELD.iter_unpack(held)
+        for key, size in HELD.iter_unpack(bytes.fromhex(digits))
         if hash(key) % unit < max(size, MIN_VALUE_BYTES)
     )
 

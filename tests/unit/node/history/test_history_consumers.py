@@ -94,6 +94,19 @@ def test_a_long_census_is_spread_over_writes(store: Store, monkeypatch: pytest.M
     assert left == [[1, 2, 3], [1, 2, 3], [1, 3]]
 
 
+def test_the_census_is_ready_before_the_budget_is_reached(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(store_module, "_MAX_MEASURED_BYTES", 100_000)  # two segments
+    for number in range(1, 9):
+        write(store, row_of("aaa", number, 70_000), settings=WEEK)
+    size = store.usage.database_bytes
+    for _ in range(7):
+        write(store, settings=WEEK, allowed_bytes=size, adopted=())
+    write(store, settings=WEEK, allowed_bytes=size - 1, adopted=())
+    assert listed(store) == list(range(2, 9))
+
+
 def test_a_conversation_moves_with_its_chunks(store: Store) -> None:
     add_turns(store, range(10, 50, 10))
     flood(store, range(50, 100, 2))
