@@ -18,7 +18,7 @@ from coord.common.records import NamedTuple
 from coord.core.base.values import KEY_BYTES, Ref, key_of
 from coord.core.history.state import HistorySettings, history_tables
 from coord.core.state import State
-from coord.node.codec.values import plain_of, ref_unpacker
+from coord.node.codec.values import each_ref, plain_of, ref_unpacker
 from coord.node.history.blocks import heads_in
 from coord.node.history.catalog import Gap
 from coord.node.history.chunks import check
@@ -195,7 +195,7 @@ class ArchiveReader:
             raise DamagedError("its records are out of order")
         self._last = revision - 1
         if body is not None:
-            unsealed(body, ref_unpacker(self._await))
+            unsealed(body, ref_unpacker(each_ref(self._await)))
         return len(heads_in(unsealed(head))) * record.is_listed
 
     def _await(self, ref: Ref) -> None:

@@ -13,7 +13,7 @@ from typing import Final
 from coord.core.base.values import KEY_BYTES
 from coord.node.history.records import HELD, MIN_VALUE_BYTES
 
-# The key, the size, the number of references, and whether the value is adopted.
+# The key, the size that it counts for, the number of references, and whether it is adopted.
 _RECORD: Final = struct.Struct(f"={KEY_BYTES}sII?")
 _RECORD_BYTES: Final = _RECORD.size
 _ADOPTED_AT: Final = _RECORD_BYTES - 1
@@ -52,28 +52,29 @@ class Counts:
         for key, size in HELD.iter_unpack(held):
             bucket = buckets[hash(key) % _BUCKETS]
             if bucket.find(key) < 0 or (at := _find(bucket, key)) < 0:
-                bucket += pack(key, size, 1, False)
+                bucket += pack(key, size if size > MIN_VALUE_BYTES else MIN_VALUE_BYTES, 1, False)
             else:
                 _, known_size, count, adopted = _RECORD.unpack_from(bucket, at)
                 _RECORD.pack_into(bucket, at, key, known_size, count + 1, adopted)
 
     def release(self, held: bytes | bytearray) -> list[bytes]:
         """Undo `hold`, and return the adopted keys that have lost their last reference."""
-        garbage = []
-        for key, _ in HELD.iter_unpack(held):
-            bucket = self._buckets[number := hash(key) % _BUCKETS]
-            if (at := _find(bucket, key)) < 0:
+        buckets, unpack, garbage = self._buckets, _RECORD.unpack_from, []
+        for key, _ in HELD.iter_unpack(held):  # of a whole segment, so the loop avoids calls
+            bucket = buckets[number := hash(key) % _BUCKETS]
+            if (at := bucket.find(key)) % _RECORD_BYTES and (at := _find(bucket, key)) < 0:
                 raise KeyError(key)
-            _, size, count, adopted = _RECORD.unpack_from(bucket, at)
+            _, size, count, adopted = unpack(bucket, at)
             if count > 1:
                 _RECORD.pack_into(bucket, at, key, size, count - 1, adopted)
                 continue
             del bucket[at : at + _RECORD_BYTES]
             if not bucket:
-                del self._buckets[number]
+                del buckets[number]
             if adopted:
-                self._count_adopted(size, -1)
+                self.adopted_bytes -= size
                 garbage.append(key)
+        self._adopted -= len(garbage)
         return garbage
 
     def adopt(self, keys: list[bytes]) -> list[bytes]:
@@ -85,12 +86,9 @@ class Counts:
                 rest.append(key)
             elif not bucket[at + _ADOPTED_AT]:
                 bucket[at + _ADOPTED_AT] = True
-                self._count_adopted(_RECORD.unpack_from(bucket, at)[1], 1)
+                self._adopted += 1
+                self.adopted_bytes += _RECORD.unpack_from(bucket, at)[1]
         return rest
-
-    def _count_adopted(self, size: int, times: int) -> None:
-        self._adopted += times
-        self.adopted_bytes += times * max(size, MIN_VALUE_BYTES)
 
 
 def _find(bucket: bytes | bytearray, key: bytes) -> int:
