@@ -55,9 +55,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "history-releases-a-shared-value",
-        "coord/node/history/values.py",
-        "if left >= _ONE:",
-        "if left >= 2 * _ONE:",
+        "coord/node/history/counts.py",
+        "if count > 1:",
+        "if count > 2:",
         _STORE,
     ),
     mutant(
