@@ -73,6 +73,10 @@ class Program:
         """Everything that the handler refers to. Its objects outlive a run."""
         return Reach(self).add(self._handler)
 
+    def forget_objects(self) -> None:
+        """Examine the handler's objects again when they are next needed, as a new process would."""
+        vars(self).pop("whole", None)
+
     @cached_property
     def fixed(self) -> Reach:
         """The part that is the same in every process, because it does not depend on any data."""

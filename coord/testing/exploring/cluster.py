@@ -90,6 +90,9 @@ class ExposedCluster(LocalCluster):
     def _new_fleet(self, *args: Any, **options: Any) -> Fleet:
         if args[0] is self._deployed:
             options["replays"] = self._deployed_replays
+        for handler in args[0]:
+            if (program := getattr(handler.source, "program", None)) is not None:
+                program.forget_objects()  # the scenario may have replaced its fakes
         self._exposed.append(ExposedFleet(self._observer, *args, **options))
         return self._exposed[-1]
 

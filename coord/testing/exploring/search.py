@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from typing import Final
 
@@ -97,7 +99,7 @@ class _Search:
         baseline = await self._run_without_faults()
         if baseline.error is not None:
             return baseline
-        with report.without_logs():
+        with report.without_logs(), _old_objects_frozen():
             await self._check_repeatable(baseline)
             failed = await self._find(baseline)
             if failed is None:
@@ -176,6 +178,17 @@ class _Search:
     async def _try(self, schedule: Schedule) -> Trial:
         self.progress.schedules += 1
         return await run_trial(self._setup, schedule, self._baseline)
+
+
+@contextmanager
+def _old_objects_frozen() -> Iterator[None]:
+    """Each run leaves a cluster as garbage. Collecting it would otherwise scan every imported
+    module, which takes a quarter of the time or more."""
+    gc.freeze()
+    try:
+        yield
+    finally:
+        gc.unfreeze()
 
 
 def _simpler(schedule: Schedule) -> Iterator[Schedule]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, cast
 
-from agentnode.base.outcome import Done, Unhandled
+from agentnode.base.outcome import Unhandled
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
 from coord.client import Client, CoordError, Task, TaskState, WorkflowState
@@ -216,13 +216,19 @@ async def _explanations(client: Client, injector: Injector) -> list[str]:
 async def _has_exhausted_a_task(injector: Injector, baseline: Trial) -> bool:
     """Return whether the faults have cost a task more attempts or leases than it can spare. Its
     failure is then what its options ask for, and no mistake."""
+    client = injector.cluster._client
     costs = Counter(one.actor for one in injector.attempts if one.faults & _COSTLY)
     first = {one.actor: one for one in reversed(injector.attempts)}
     for actor, last in {one.actor: one for one in injector.attempts}.items():
-        has_run_out = last.spare <= 0 and not isinstance(last.outcome, Done)
-        if has_run_out and costs[actor] > baseline.spare.get(actor, first[actor].spare):
-            return True
-    dead = await injector.cluster._client.tasks.list(states=[TaskState.DEAD], omit_payload=True)
+        claim = last.held.claim
+        # Any fault, even in another task of the worker, can make one attempt time out.
+        is_timed = claim.attempt_timeout_ms or claim.progress_timeout_ms
+        cost = len(injector.strikes) if is_timed else costs[actor]
+        if last.spare <= 0 and cost > baseline.spare.get(actor, first[actor].spare):
+            with suppress(CoordError):  # a completed task may have been purged
+                if (await client.tasks.get(claim.task_id)).state is not TaskState.COMPLETED:
+                    return True
+    dead = await client.tasks.list(states=[TaskState.DEAD], omit_payload=True)
     return any(0 < one.spec.max_lost_leases <= one.lost_leases for one in dead)
 
 

@@ -167,6 +167,7 @@ async def everything(ctx: Context) -> str:
     return "".join(texts) + await ctx.wait("go")
 
 
+@pytest.mark.long
 async def test_a_correct_program_survives_every_fault():
     async def scenario(cluster):
         cluster.work(agent, workers=2)
@@ -175,6 +176,31 @@ async def test_a_correct_program_survives_every_fault():
         assert await handle.result() == "Ab!"
 
     assert await explore(scenario, seconds=200) > 100
+
+
+class Bank:
+    payments = 0
+
+    def pay(self) -> None:
+        self.payments += 1
+
+
+bank = Bank()
+
+
+@agent.task()
+async def payer(ctx: Context) -> None:
+    await ctx.step(bank.pay)
+
+
+async def test_a_scenario_can_replace_its_fakes():
+    async def scenario(cluster):
+        global bank  # noqa: PLW0603
+        bank = Bank()
+        cluster.work(agent)
+        await (await payer.submit()).result()
+
+    assert await explore(scenario, seconds=200, without=only("fail")) == 3
 
 
 @pytest.mark.parametrize("versions", [("", ""), ("1", "2")])

@@ -16,7 +16,7 @@ import pytest
 from agentnode import Agent, Context
 from coord.testing import explore
 from coord.testing.exploring import frontier
-from coord.testing.exploring.faults import Kind, from_text
+from coord.testing.exploring.faults import Fault, Form, Kind, from_text, spot_of
 from tests.support import planted_faults as planted
 from tests.support.planted_faults import payment_in_a_step
 
@@ -60,20 +60,30 @@ async def test_a_failure_names_the_source_line_and_the_call_that_repeats_it():
 
 
 @pytest.mark.slow
-async def test_faults_are_combined_and_those_that_do_not_matter_are_removed(monkeypatch):
-    monkeypatch.setattr(frontier, "_WEIGHT_OF_ANOTHER_FAULT", 1_000_000)  # longest first
-    lengths = []
-    extend = frontier.Frontier.pop
-
-    def pop(self):
-        lengths.append(len(schedule := extend(self)))
-        return schedule
-
-    monkeypatch.setattr(frontier.Frontier, "pop", pop)
-    error = await failure(planted.tolerates_one_repeat, without=CRASHES_ONLY, seed=1)
-    assert lengths[-1] == 3
-    assert len(from_text(seed_of(error))[1]) == 2
+async def test_faults_are_combined():
+    error = await failure(planted.tolerates_one_repeat, without=CRASHES_ONLY)
+    assert error.__notes__[0].startswith("The scenario fails under these 2 faults:")
     assert error.__notes__[0].count("crashes after step 'charge_twice'") == 2
+
+
+async def test_faults_that_do_not_matter_are_removed(monkeypatch):
+    def at(kind, action, visit):
+        return Fault(Form(kind), spot_of("bill 1", action), visit)
+
+    # Without the crash before the step, the task makes only one visit to that spot.
+    found = (
+        at(Kind.REORDER, "before step quote", 1),
+        at(Kind.CRASH, "before step charge_twice", 1),
+        at(Kind.FAIL, "before step charge_twice", 2),
+    )
+
+    async def scenario(cluster):
+        await payment_in_a_step(cluster)
+        assert "ConnectionError" not in (await cluster.client.tasks.list())[0].last_error
+
+    monkeypatch.setattr(frontier.Frontier, "pop", lambda _: found)
+    error = await failure(scenario)
+    assert from_text(seed_of(error)) == (0, (at(Kind.FAIL, "before step charge_twice", 1),))
 
 
 REPEAT = """
