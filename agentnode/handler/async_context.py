@@ -38,7 +38,7 @@ from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.patches import patched
 from agentnode.replay.unawaited import ApprovalCoroutine, returns_coroutine
-from coord.client import Client, Published
+from coord.client import Client, Published, TaskSpec
 from coord.client.shielding import shielded
 
 _P = ParamSpec("_P")
@@ -330,18 +330,34 @@ class AsyncTaskContext(BaseContext):
         """Answer a request. See `TaskContext.reply`."""
         return watched(self._run, Messages(self._run).reply(message, value))
 
-    @returns_coroutine
+    @overload
     def call(
         self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def call(
+        self, function: TaskSpec, /, *args: Any, **kwargs: Any
+    ) -> Coroutine[Any, Any, Any]: ...
+    @returns_coroutine
+    def call(
+        self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, _T]:
         """Run a child task or workflow and return its result. Cancelling the call, for example when
         it loses a race, also cancels the child. See `TaskContext.call`."""
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.call(self._run, self._run.origin(), kind)
 
-    @returns_coroutine
+    @overload
     def start(
         self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, ChildHandle[_T]]: ...
+    @overload
+    def start(
+        self, function: TaskSpec, /, *args: Any, **kwargs: Any
+    ) -> Coroutine[Any, Any, ChildHandle[Any]]: ...
+    @returns_coroutine
+    def start(
+        self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, ChildHandle[_T]]:
         """Start a child like `call`, but return its handle without waiting for the result."""
         kind = child_handles.kind_of(function, args, kwargs)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import AsyncGenerator, Coroutine, Sequence
+from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -14,11 +14,11 @@ from agentnode.base.durations import Duration, to_ms
 from agentnode.base.mistakes import not_a_function
 from agentnode.base.outcome import describe
 from agentnode.handler.child_calls import ChildCall
-from agentnode.handler.child_kinds import ChildKind, ChildTask
+from agentnode.handler.child_kinds import ChildKind, ChildTask, child_by_name
 from agentnode.replay.branches import Origin
 from agentnode.replay.run import Run
 from agentnode.replay.threads import OnLoop
-from coord.client import TaskFailedError
+from coord.client import TaskFailedError, TaskSpec
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -88,16 +88,23 @@ class BlockingChildHandle(Generic[R]):
         blocking(self._handle.cancel(reason))
 
 
-def kind_of(function: Callee[..., R], args: Sequence[Any], kwargs: dict[str, Any]) -> ChildKind[R]:
+def kind_of(
+    function: Callee[..., R] | TaskSpec, args: Sequence[Any], kwargs: dict[str, Any]
+) -> ChildKind[R]:
     """Return the call of a function as a child. Raises TypeError if it cannot be one."""
-    if not hasattr(function, "as_child"):
+    describe: Callable[[], ChildKind[R]]
+    if isinstance(function, TaskSpec):
+        describe = partial(child_by_name, function, args, kwargs)
+    elif hasattr(function, "as_child"):
+        describe = partial(function.as_child, *args, **kwargs)
+    else:
         if asyncio.iscoroutine(function):
             raise not_a_function("call", function)
         raise TypeError(
             f"{getattr(function, '__name__', function)!r} is neither a task nor a workflow:"
-            " decorate it with @agent.task(), or run it in the handler with ctx.step"
+            " decorate it with @agent.task(), or run it in the handler with ctx.step. For a task"
+            " of another program, pass TaskSpec(QUEUE, type=NAME)"
         )
-    describe = partial(function.as_child, *args, **kwargs)
     kind: ChildKind[R] = replace(cast("Any", describe()), again=describe)
     return kind
 

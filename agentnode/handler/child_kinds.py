@@ -4,12 +4,13 @@ cluster. `agentnode.handler.child_calls` makes them durable."""
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from agentnode.base.prerequisites import NOTHING, Prerequisites, limits_defined
 from agentnode.base.uploads import uploaded
+from agentnode.base.values import to_message
 from coord.client import (
     AppVersion,
     Client,
@@ -160,6 +161,42 @@ class ChildTask(Generic[R]):
         except CoordError as error:
             if error.reason not in {"TASK_FINISHED", "TASK_NOT_FOUND"}:
                 raise
+
+
+def child_by_name(spec: TaskSpec, args: Sequence[Any], kwargs: Mapping[str, Any]) -> ChildTask[Any]:
+    """Return the call of a task whose handler is in another program. One argument is its payload,
+    and keyword arguments form a JSON object. Raises TypeError for any other combination."""
+    name = spec.type
+    if not name:
+        raise TypeError(f"a child needs a type: write TaskSpec({spec.queue!r}, type=NAME)")
+    if len(args) + bool(kwargs) + bool(spec.payload) > 1:
+        raise TypeError(
+            f"{name}: a task has one payload: pass one argument, or keyword arguments, or set the"
+            " payload of the TaskSpec"
+        )
+    value = args[0] if args else dict(kwargs) or spec.payload
+    try:
+        payload = to_message(value)
+    except ValueError as error:
+        raise TypeError(f"{name}: the arguments cannot be sent as JSON: {error}") from None
+
+    def run_here() -> Any:
+        raise RuntimeError(
+            f"task {name!r} needs a cluster, but its parent was called directly: submit the parent"
+            " as a task (coord.testing.LocalCluster runs tasks in tests)"
+        )
+
+    # The queue is part of the call's identity, because two programs may use the same name.
+    arguments = {"queue": spec.queue, "payload": value}
+    return ChildTask(replace(spec, payload=payload), arguments, _untyped_result, run_here)
+
+
+def _untyped_result(child_id: str, data: bytes) -> Any:
+    """Return a result as plain JSON values, or as bytes if it is not JSON."""
+    try:
+        return json.loads(data.decode() or "null")
+    except ValueError:
+        return data
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,7 +37,7 @@ from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.patches import patched
 from agentnode.replay.threads import BlockingCall
-from coord.client import Published
+from coord.client import Published, TaskSpec
 from coord.client.sync import Client as BlockingClient
 
 _P = ParamSpec("_P")
@@ -383,17 +383,32 @@ class TaskContext(BaseContext):
         origin = self._run.origin()
         return self._on_loop(waiting.next_event(self._run, origin, signals, returns, options))
 
-    def call(self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    @overload
+    def call(self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T: ...
+    @overload
+    def call(self, function: TaskSpec, /, *args: Any, **kwargs: Any) -> Any: ...
+    def call(self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any) -> _T:
         """Run a child task or workflow and return its result: `ctx.call(pay, order)`.
 
         The child is created once, even if the handler restarts. This task suspends while it waits,
         as in `wait`, and cancelling it cancels the child. Raises TaskFailedError or
         WorkflowFailedError if the child finishes without a result.
+
+        For a task of another program, in any language, pass `TaskSpec(QUEUE, type=NAME)` and either
+        one argument or keyword arguments. The result is then plain JSON.
         """
         return self.start(function, *args, **kwargs).result()
 
+    @overload
     def start(
         self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> BlockingChildHandle[_T]: ...
+    @overload
+    def start(
+        self, function: TaskSpec, /, *args: Any, **kwargs: Any
+    ) -> BlockingChildHandle[Any]: ...
+    def start(
+        self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any
     ) -> BlockingChildHandle[_T]:
         """Start a child like `call`, but return its handle without waiting for the result."""
         self._check_process()

@@ -393,6 +393,11 @@ async def test_the_examples_of_the_guide_work():
             assert await run(names[parent], ["a b", "c"]) == 3
         assert await run(names["report"], ["a b"]) is None
         assert await run(names["count_quickly"], "a b") == 2
+        research = await names["research"].submit("raft")
+        (child,) = await cluster.client.tasks.claim(["tools"], wait_ms=1_000)
+        assert (child.type, child.payload) == ("search", b'{"query":"raft","limit":3}')
+        await cluster.client.tasks.complete(child, b'["a paper"]')
+        assert await research.result() == ["a paper"]
 
 
 async def test_below_level_8_a_call_names_the_remedy():
