@@ -16,13 +16,14 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x63oord/v1/activity.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\'\n\x12GetActivityRequest\x12\x11\n\twindow_ms\x18\x01 \x01(\x04\"t\n\rActivityPoint\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x04\x12\x11\n\tsubmitted\x18\x02 \x01(\x04\x12\x11\n\tcompleted\x18\x03 \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x04 \x01(\x04\x12\r\n\x05ready\x18\x05 \x01(\x04\x12\x0f\n\x07running\x18\x06 \x01(\x04\"y\n\x13GetActivityResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07step_ms\x18\x02 \x01(\x04\x12\'\n\x06points\x18\x03 \x03(\x0b\x32\x17.coord.v1.ActivityPoint2N\n\x08\x41\x63tivity\x12\x42\n\x03Get\x12\x1c.coord.v1.GetActivityRequest\x1a\x1d.coord.v1.GetActivityResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x63oord/v1/activity.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\'\n\x12GetActivityRequest\x12\x11\n\twindow_ms\x18\x01 \x01(\x04\"t\n\rActivityPoint\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x04\x12\x11\n\tsubmitted\x18\x02 \x01(\x04\x12\x11\n\tcompleted\x18\x03 \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x04 \x01(\x04\x12\r\n\x05ready\x18\x05 \x01(\x04\x12\x0f\n\x07running\x18\x06 \x01(\x04\"y\n\x13GetActivityResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07step_ms\x18\x02 \x01(\x04\x12\'\n\x06points\x18\x03 \x03(\x0b\x32\x17.coord.v1.ActivityPoint2N\n\x08\x41\x63tivity\x12\x42\n\x03Get\x12\x1c.coord.v1.GetActivityRequest\x1a\x1d.coord.v1.GetActivityResponseB8\n\x08\x63oord.v1B\x12\x41\x63tivityOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.activity_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010coord.v1B\022ActivityOuterClassZ\030coordpb/coord/v1;coordv1'
   _globals['_GETACTIVITYREQUEST']._serialized_start=60
   _globals['_GETACTIVITYREQUEST']._serialized_end=99
   _globals['_ACTIVITYPOINT']._serialized_start=101

@@ -261,14 +261,16 @@ class CreateTokenRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., secret_hash: _Optional[bytes] = ..., user: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., note: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., login: bool = ...) -> None: ...
 
 class CreateTokenResponse(_message.Message):
-    __slots__ = ("header", "id", "expires_unix_ms")
+    __slots__ = ("header", "id", "expires_unix_ms", "token")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     id: str
     expires_unix_ms: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., expires_unix_ms: _Optional[int] = ...) -> None: ...
+    token: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., expires_unix_ms: _Optional[int] = ..., token: _Optional[str] = ...) -> None: ...
 
 class Token(_message.Message):
     __slots__ = ("id", "kind", "user", "note", "roles", "created_unix_ms", "expires_unix_ms", "node_id", "task_id")

@@ -135,7 +135,7 @@ class AuthServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Login(self, request, context):
-        """Activates a client-generated token for a user, in exchange for the password. Requires no other
+        """Activates a token for a user, in exchange for the password. Requires no other
         credentials.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -17,13 +17,14 @@ from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import etcd_rpc_pb2 as etcd_dot_rpc__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14\x63oord/v1/fence.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x0e\x65tcd/rpc.proto\"=\n\x05\x46\x65nce\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\"\xa0\x01\n\x10\x46\x65ncedTxnRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x1f\n\x06\x66\x65nces\x18\x02 \x03(\x0b\x32\x0f.coord.v1.Fence\x12%\n\x03txn\x18\x03 \x01(\x0b\x32\x18.etcdserverpb.TxnRequest\x12\x0b\n\x03own\x18\x04 \x03(\t\x12\x0e\n\x06\x64isown\x18\x05 \x03(\t\"e\n\x11\x46\x65ncedTxnResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12&\n\x03txn\x18\x02 \x01(\x0b\x32\x19.etcdserverpb.TxnResponse2H\n\x06\x46\x65nces\x12>\n\x03Txn\x12\x1a.coord.v1.FencedTxnRequest\x1a\x1b.coord.v1.FencedTxnResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14\x63oord/v1/fence.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x0e\x65tcd/rpc.proto\"=\n\x05\x46\x65nce\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\"\xa0\x01\n\x10\x46\x65ncedTxnRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x1f\n\x06\x66\x65nces\x18\x02 \x03(\x0b\x32\x0f.coord.v1.Fence\x12%\n\x03txn\x18\x03 \x01(\x0b\x32\x18.etcdserverpb.TxnRequest\x12\x0b\n\x03own\x18\x04 \x03(\t\x12\x0e\n\x06\x64isown\x18\x05 \x03(\t\"e\n\x11\x46\x65ncedTxnResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12&\n\x03txn\x18\x02 \x01(\x0b\x32\x19.etcdserverpb.TxnResponse2H\n\x06\x46\x65nces\x12>\n\x03Txn\x12\x1a.coord.v1.FencedTxnRequest\x1a\x1b.coord.v1.FencedTxnResponseB5\n\x08\x63oord.v1B\x0f\x46\x65nceOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.fence_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010coord.v1B\017FenceOuterClassZ\030coordpb/coord/v1;coordv1'
   _globals['_FENCE']._serialized_start=73
   _globals['_FENCE']._serialized_end=134
   _globals['_FENCEDTXNREQUEST']._serialized_start=137

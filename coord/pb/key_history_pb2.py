@@ -16,13 +16,14 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x63oord/v1/key_history.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"H\n\x11KeyHistoryRequest\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05limit\x18\x02 \x01(\r\x12\x17\n\x0f\x62\x65\x66ore_revision\x18\x03 \x01(\x04\"O\n\nKeyVersion\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x08\x12\r\n\x05value\x18\x03 \x01(\x0c\x12\x0f\n\x07version\x18\x04 \x01(\x04\"t\n\x12KeyHistoryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12&\n\x08versions\x18\x02 \x03(\x0b\x32\x14.coord.v1.KeyVersion\x12\x0c\n\x04more\x18\x03 \x01(\x08\x32L\n\x04Keys\x12\x44\n\x07History\x12\x1b.coord.v1.KeyHistoryRequest\x1a\x1c.coord.v1.KeyHistoryResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x63oord/v1/key_history.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"H\n\x11KeyHistoryRequest\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05limit\x18\x02 \x01(\r\x12\x17\n\x0f\x62\x65\x66ore_revision\x18\x03 \x01(\x04\"O\n\nKeyVersion\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x08\x12\r\n\x05value\x18\x03 \x01(\x0c\x12\x0f\n\x07version\x18\x04 \x01(\x04\"t\n\x12KeyHistoryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12&\n\x08versions\x18\x02 \x03(\x0b\x32\x14.coord.v1.KeyVersion\x12\x0c\n\x04more\x18\x03 \x01(\x08\x32L\n\x04Keys\x12\x44\n\x07History\x12\x1b.coord.v1.KeyHistoryRequest\x1a\x1c.coord.v1.KeyHistoryResponseB0\n\x08\x63oord.v1B\nKeyHistoryZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.key_history_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\010coord.v1B\nKeyHistoryZ\030coordpb/coord/v1;coordv1'
   _globals['_KEYHISTORYREQUEST']._serialized_start=63
   _globals['_KEYHISTORYREQUEST']._serialized_end=135
   _globals['_KEYVERSION']._serialized_start=137

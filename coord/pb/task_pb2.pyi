@@ -144,7 +144,7 @@ class SubmitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[SubmittedTask, _Mapping]]] = ...) -> None: ...
 
 class ClaimRequest(_message.Message):
-    __slots__ = ("header", "queues", "max_tasks", "lease_ttl_ms", "wait_ms", "worker", "journal_format")
+    __slots__ = ("header", "queues", "max_tasks", "lease_ttl_ms", "wait_ms", "worker", "journal_format", "journal_dialect")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     MAX_TASKS_FIELD_NUMBER: _ClassVar[int]
@@ -152,6 +152,7 @@ class ClaimRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
     JOURNAL_FORMAT_FIELD_NUMBER: _ClassVar[int]
+    JOURNAL_DIALECT_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     queues: _containers.RepeatedScalarFieldContainer[str]
     max_tasks: int
@@ -159,7 +160,8 @@ class ClaimRequest(_message.Message):
     wait_ms: int
     worker: str
     journal_format: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queues: _Optional[_Iterable[str]] = ..., max_tasks: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., worker: _Optional[str] = ..., journal_format: _Optional[int] = ...) -> None: ...
+    journal_dialect: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queues: _Optional[_Iterable[str]] = ..., max_tasks: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., worker: _Optional[str] = ..., journal_format: _Optional[int] = ..., journal_dialect: _Optional[str] = ...) -> None: ...
 
 class WaitingClaim(_message.Message):
     __slots__ = ("session_id", "sequence", "acked_below", "request", "principal")

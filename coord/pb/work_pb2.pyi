@@ -40,20 +40,22 @@ class WorkerMessage(_message.Message):
     def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., clock_ms: _Optional[int] = ..., free_slots: _Optional[int] = ..., claim_sequences: _Optional[_Iterable[int]] = ..., stop: bool = ..., heartbeat: _Optional[_Union[_task_pb2.HeartbeatRequest, _Mapping]] = ..., complete: _Optional[_Union[_task_pb2.CompleteRequest, _Mapping]] = ..., fail: _Optional[_Union[_task_pb2.FailRequest, _Mapping]] = ..., release: _Optional[_Union[_task_pb2.ReleaseRequest, _Mapping]] = ..., emit: _Optional[_Union[_output_pb2.EmitRequest, _Mapping]] = ..., keep_alive: bool = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
 
 class WorkerHello(_message.Message):
-    __slots__ = ("session_id", "queues", "lease_ttl_ms", "worker", "held", "journal_format")
+    __slots__ = ("session_id", "queues", "lease_ttl_ms", "worker", "held", "journal_format", "journal_dialect")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     LEASE_TTL_MS_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
     HELD_FIELD_NUMBER: _ClassVar[int]
     JOURNAL_FORMAT_FIELD_NUMBER: _ClassVar[int]
+    JOURNAL_DIALECT_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     queues: _containers.RepeatedScalarFieldContainer[str]
     lease_ttl_ms: int
     worker: str
     held: _containers.RepeatedCompositeFieldContainer[HeldLease]
     journal_format: int
-    def __init__(self, session_id: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., lease_ttl_ms: _Optional[int] = ..., worker: _Optional[str] = ..., held: _Optional[_Iterable[_Union[HeldLease, _Mapping]]] = ..., journal_format: _Optional[int] = ...) -> None: ...
+    journal_dialect: str
+    def __init__(self, session_id: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., lease_ttl_ms: _Optional[int] = ..., worker: _Optional[str] = ..., held: _Optional[_Iterable[_Union[HeldLease, _Mapping]]] = ..., journal_format: _Optional[int] = ..., journal_dialect: _Optional[str] = ...) -> None: ...
 
 class HeldLease(_message.Message):
     __slots__ = ("task_id", "fencing_token")

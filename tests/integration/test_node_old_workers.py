@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import os
 
 import pytest
 
 from coord.client import Client, TaskState
 from coord.client.journal_types import HINT_MARK
 from coord.pb import scheduling_pb2, task_pb2
+from coord.pb.session_pb2 import OpenSessionRequest
 from tests.support.rpc import LocalNode, local_node
 from tests.support.virtual_time import on_virtual_time
 
@@ -30,7 +32,8 @@ async def leave_task(client: Client, record: str) -> str:
 
 async def claim_as(node: LocalNode, kind: str, *, offers: bool) -> list[str]:
     """Claim as the clients of earlier releases do, and return the payloads."""
-    session_id = await node.stubs.open_session(kind=kind, queues=["q"])
+    session = OpenSessionRequest(nonce=os.urandom(16), kind=kind, name="host:1", queues=["q"])
+    session_id = (await node.stubs.sessions.Open(session)).session_id
     if offers:
         offer = scheduling_pb2.SetWorkerRequest(header={"session_id": session_id})
         await node.stubs.scheduling.SetWorker(offer)

@@ -1209,6 +1209,11 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         WriteJournal([JournalItem("t1", 0, "", 1, marks="m")]),
     ),
     (
+        K.CLAIM_TASKS,
+        task_pb2.ClaimRequest(header=HEADER, queues=["d"], journal_dialect="go"),
+        ClaimTasks(("d",), 0, 0, "", "go"),
+    ),
+    (
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(header=HEADER, tasks=[task_pb2.TaskSpec(queue="r", payload_form=2)]),
         SubmitTasks([TaskSpec("r", b"", payload_form=2)]),

@@ -23,7 +23,7 @@ from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeo
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.mail import REPLY, mailbox_in
-from coord.core.tasks.parking import has_changed, parked_reason
+from coord.core.tasks.parking import has_changed, is_foreign, parked_reason
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
@@ -316,6 +316,8 @@ def _rejected(task: Task, given_back: tuple[str, str, int]) -> tuple[str, str]:
     remedy = "after a rollback or a fix"
     if has_changed(task):
         remedy = f"after a rollback, or `coord task resolve {task.task_id}` with --keep or --rerun"
+    elif is_foreign(task):
+        remedy = "on a worker like the one that began it"
     elif version := version_in(task.needs):
         remedy = f"once `coord deployment move` moves it off version {version!a}"
     said = f"it is parked because on worker {worker or '(unnamed)'} {reason}"

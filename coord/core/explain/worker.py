@@ -39,8 +39,9 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import held_by
 from coord.core.state import State
+from coord.core.tasks.parking import is_foreign
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.records import serial_of_rank, task_id_of
+from coord.core.tasks.records import Task, serial_of_rank, task_id_of
 
 _MAX_CLASSES_SEEN: Final = 4_096  # of all queues together
 _MAX_BLOCKERS: Final = 20  # of each queue
@@ -136,25 +137,31 @@ def _look_at(
                 found["order", name] = behind_gang(name, size)
         takeable += room
         if not room and len(found) < _MAX_BLOCKERS:
-            since_ms = _ready_since_ms(state, one)
-            for blocker in _blockers(tables, queue, one, session_id, at):
-                found.setdefault((blocker.kind, blocker.name), blocker._replace(since_ms=since_ms))
+            first = _first_task(state, one)
+            for blocker in _blockers(tables, queue, one, session_id, at, is_foreign(first)):
+                timed = blocker._replace(since_ms=first.since_ms)
+                found.setdefault((blocker.kind, blocker.name), timed)
     return QueueForWorker(name, ready, takeable, tuple(found.values()))
 
 
-def _ready_since_ms(state: State, one: SchedulingClass) -> int:
-    """Since when a task of a class has been ready."""
+def _first_task(state: State, one: SchedulingClass) -> Task:
+    """Return a ready task of a class, to stand for the others."""
     lane = next(iter(one.lanes.values()))
-    return state.tasks[serial_of_rank(lane.ranks.first())].since_ms
+    return state.tasks[serial_of_rank(lane.ranks.first())]
 
 
 def _blockers(
-    tables: SchedulingTables, queue: Queue, one: SchedulingClass, session_id: int, at: Moment
+    tables: SchedulingTables,
+    queue: Queue,
+    one: SchedulingClass,
+    session_id: int,
+    at: Moment,
+    foreign: bool,
 ) -> list[Blocker]:
-    """Return what keeps all tasks of a class from a worker."""
+    """Return what keeps all tasks of a class from a worker. `foreign` is as in `misplaced`."""
     found: list[Blocker] = []
     if not worker_room(tables, session_id, one):
-        found += _unsuited(tables, one, session_id)
+        found += _unsuited(tables, one, session_id, foreign)
     demands = one.key[1]
     if demands is not None:
         held = obstructions(tables, queue.name[0], demands, at)
@@ -166,7 +173,9 @@ def _blockers(
     return found
 
 
-def _unsuited(tables: SchedulingTables, one: SchedulingClass, session_id: int) -> list[Blocker]:
+def _unsuited(
+    tables: SchedulingTables, one: SchedulingClass, session_id: int, foreign: bool
+) -> list[Blocker]:
     if is_draining(tables, session_id):
         why = "the worker is draining"
         return [Blocker(PLACEMENT, "draining", MISPLACED, why, "it stops draining")]
@@ -176,6 +185,8 @@ def _unsuited(tables: SchedulingTables, one: SchedulingClass, session_id: int) -
     rejections = one.key[1] and one.key[1].rejections
     if rejections and session_id in rejections.sessions:
         why, when = "its replay differs from their journals", "an operator resolves them"
+        if foreign:
+            why, when = "it cannot read their journals", "a worker of their dialect claims them"
         return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
     if has_rejected(tables, session_id, one.key):
         why, when = (

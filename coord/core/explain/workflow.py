@@ -19,7 +19,7 @@ from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
-from coord.core.tasks.parking import has_changed
+from coord.core.tasks.parking import has_changed, is_foreign
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import READY, TaskState
@@ -408,6 +408,8 @@ def stuck_reason(state: State, tables: FlowTables, workflow: Workflow) -> str:
             continue
         if has_changed(task):
             return f"task {task.task_id} is parked: its replay differs from its journal"
+        if is_foreign(task):
+            return f"task {task.task_id} is parked: a worker cannot read its journal"
         if demands.rejections is not None:
             return f"task {task_id_of(task.serial)} is parked: a worker rejected its payload"
         scheduling, at = tables.tasks.scheduling, moment(state, state.now_ms)

@@ -149,6 +149,8 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     for entry in copied:
         pass_on(blobs, source.serial, fork.serial, entry.outcome, OUTCOME)
         add_entry(ctx, tables, fork, entry)
+    has_calls = any(entry.attempt for entry in copied)  # signals alone belong to no dialect
+    fork.dialect = source.dialect if has_calls else ""
     if fork.journal_size:  # its first worker gets the journal like one that takes over a task
         fork.token = token
         fork.last_attempt = LastAttempt("", 0, ctx.wall_ms, f"forked from {command.task_id}")

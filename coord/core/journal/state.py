@@ -463,6 +463,9 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
     if journal is None:
         journal = Journal()
         tables.storage.indexes.put(task.serial, journal)
+    lease = task.lease
+    if lease is not None and lease.dialect and entry.attempt:  # its holder writes the entry
+        task.dialect = lease.dialect
     number = journal.last + 1
     journal.note(number, entry)
     if journal.approvals:

@@ -62,9 +62,11 @@ def misplaced(
     workers: Sequence[int],
     *,
     changed: bool = False,
+    foreign: bool = False,
 ) -> list[Blocker]:
     """Why none of these workers of a queue has room for a scheduling class. With `changed`, the
-    task is parked for its journal rather than its payload."""
+    task is parked for its journal rather than its payload, and with `foreign` for that journal's
+    dialect."""
     some = f"a worker for queue {queue!a}"
     if not workers:
         return [Blocker(PLACEMENT, queue, NO_WORKERS, no_workers(queue), f"{some} connects")]
@@ -75,6 +77,9 @@ def misplaced(
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} stops draining")]
     unmet = unmet_conditions(key, [offer_of(tables, one) for one in offering])
     if not unmet and any(has_rejected(tables, one, key) for one in offering):
+        if foreign:
+            why = f"no eligible worker for queue {queue!a} can read its journal; {count}"
+            return [Blocker(PLACEMENT, "journal", PARKED, why, f"{some} uses the same dialect")]
         if changed:
             why = f"no eligible worker for queue {queue!a} can replay it; {count}"
             when = f"{some} runs the earlier code, or an operator resolves the task"

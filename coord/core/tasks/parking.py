@@ -17,6 +17,9 @@ CHANGED_LEVEL: Final = 9
 # Begins the reason of a worker that parks a run because its replay contradicts the journal. Unlike
 # a field of the request, the reason is also stored by clusters below CHANGED_LEVEL.
 CHANGED_REASON: Final = "the replay differs from the journal: "
+DIALECTS_LEVEL: Final = 10
+# Begins the reason with which the leader takes a task from a worker of another journal dialect.
+FOREIGN_REASON: Final = "the journal cannot be read: "
 _MAX_LANES_SEEN: Final = 256
 
 
@@ -36,6 +39,11 @@ def parked_reason(task: Task) -> str:
 def has_changed(task: Task) -> bool:
     """Return whether a task is parked because its code or configuration has changed."""
     return parked_reason(task).startswith(CHANGED_REASON)
+
+
+def is_foreign(task: Task) -> bool:
+    """Return whether a task was last taken from a worker that cannot read its journal."""
+    return task.given_back is not None and task.given_back[1].startswith(FOREIGN_REASON)
 
 
 def is_kept_from_workers(task: Task) -> bool:

@@ -133,6 +133,7 @@ class Lease:
     uses: dict[UseKey, LimitUse] | None = None
     # What its claim has pinned to a version: 1 for the task, and 1 for each workflow around it.
     pinned: int = 0
+    dialect: str = ""  # of the journals that its worker writes; from level 10 on
     queued_ms: int = field(default=0, compare=False)  # only for the response; not stored
 
 
@@ -183,6 +184,8 @@ class Task:
     unshared: tuple[str, int] | None = (
         None  # why its result is not cached, and which task caused it
     )
+    # The dialect of its journal, once a holder with one has written to it; from level 10 on.
+    dialect: str = ""
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
@@ -207,7 +210,7 @@ _STATES: Final = {int(state): state for state in TaskState}
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
-    if t.flow is not None or t.spending is not None or t.trace or t.cache_key:
+    if t.flow is not None or t.spending is not None or t.trace or t.cache_key or t.dialect:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
         last = None if t.last_attempt is None else tuple(t.last_attempt)
@@ -215,8 +218,10 @@ def encode_task(_: int, t: Task) -> Row:
         rest = (t.given_back, t.spec_digest, t.cause, needs, hints, t.overloads, last, wait)
         row = (*row, *rest, None if t.flow is None else tuple(t.flow), t.parked)
         spending = None if t.spending is None else spending_row(t.spending)
-        if t.cache_key:
-            return (*row, spending, t.trace, (t.cache_key, t.cached_from, *(t.unshared or ())))
+        if t.cache_key or t.dialect:
+            cached = (t.cache_key, t.cached_from, *(t.unshared or ())) if t.cache_key else None
+            row = (*row, spending, t.trace, cached)
+            return (*row, t.dialect) if t.dialect else row
         if t.trace:
             return (*row, spending, t.trace)
         return row if spending is None else (*row, spending)
@@ -260,9 +265,11 @@ def _lease_row(lease: Lease) -> Row:
         lease.attempt_ends_at_ms,
         lease.progress_due_at_ms,
     )
-    if lease.uses or lease.pinned:
+    if lease.uses or lease.pinned or lease.dialect:
         uses = tuple([(*key, *use) for key, use in sorted((lease.uses or {}).items())])
         row_with_uses = (*row, lease.charged, uses)
+        if lease.dialect:
+            return (*row_with_uses, lease.pinned, lease.dialect)
         return (*row_with_uses, lease.pinned) if lease.pinned else row_with_uses
     return (*row, lease.charged) if lease.charged else row
 
@@ -273,6 +280,8 @@ def _lease_in(row: GivenRow) -> Lease:
         lease.charged = row[6]
     if len(row) > 8:
         lease.pinned = row[8]
+    if len(row) > 9:
+        lease.dialect = _shared(row[9])
     if len(row) > 7 and row[7]:
         lease.uses = {(name, number): LimitUse(cost, since) for name, number, cost, since in row[7]}
     return lease
@@ -376,6 +385,8 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
     if len(row) > 36 and row[36] is not None:
         task.cache_key, task.cached_from = row[36][:2]
         task.unshared = (row[36][2], row[36][3]) if len(row[36]) > 2 else None
+    if len(row) > 37:
+        task.dialect = _shared(row[37])
 
 
 def share_fields(task: Task) -> None:

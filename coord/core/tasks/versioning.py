@@ -9,7 +9,7 @@ A worker whose handler does not accept a payload releases the task with a finger
 The task is then *parked*: it is ready again immediately, but not for workers that are known to have
 that code (`Rejections`). So any other worker continues it without delay, and nothing polls while
 there is none. A run whose replay contradicts its journal is parked too, but is kept only from the
-workers that have tried it."""
+workers that have tried it. So is one that a worker of another journal dialect has claimed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,13 @@ from coord.core.scheduling.needs import Needs, Rejections, pinned_to, with_rejec
 from coord.core.scheduling.state import note_code, worker_for_edit
 from coord.core.scheduling.versions import version_in, with_version
 from coord.core.tasks.attempts.reservations import gates_for
-from coord.core.tasks.parking import CHANGED_LEVEL, has_changed, rejections_of
+from coord.core.tasks.parking import (
+    CHANGED_LEVEL,
+    DIALECTS_LEVEL,
+    has_changed,
+    is_foreign,
+    rejections_of,
+)
 from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import READY, SUSPENDED
@@ -112,6 +118,7 @@ def reject(ctx: Context, tables: TaskTables, task: Task, lease: Lease, code: str
     _unpin_from_holder(ctx, tables, task, lease)
     earlier = rejections_of(task) or Rejections(0, ())
     is_change = ctx.level >= CHANGED_LEVEL and has_changed(task)
+    is_change |= ctx.level >= DIALECTS_LEVEL and is_foreign(task)
     if is_change:
         found = _with_worker(tables, earlier, lease.session_id)
     else:

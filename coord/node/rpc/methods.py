@@ -11,6 +11,7 @@ from functools import partial
 from coord.node.codec.kinds import ROWS
 from coord.node.codec.row import PROTO_METHODS
 from coord.node.rpc.call import Method, Service
+from coord.node.rpc.defaults import with_defaults
 from coord.node.rpc.services.context import Backend
 from coord.node.rpc.services.old_readers import guarded
 
@@ -33,4 +34,4 @@ def method_table(backend: Backend, services: Iterable[Service]) -> dict[str, Met
             f"nothing serves {', '.join(sorted(unserved))}: name the method in the `Access.action` "
             "of a command, or add it to a service"
         )
-    return methods
+    return {path: with_defaults(backend, one) for path, one in methods.items()}

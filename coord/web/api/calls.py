@@ -7,7 +7,6 @@ with this process. Callers open their own, which live in the cluster and work on
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from dataclasses import replace
@@ -21,6 +20,7 @@ from starlette.types import Receive, Scope, Send
 from coord.client import Client
 from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.runs.levels import if_supported
+from coord.common.request_defaults import fill_defaults, fill_dialect
 from coord.pb import auth_pb2, common_pb2, output_pb2, session_pb2, task_pb2
 from coord.security.tokens import Token, TokenKind, new_token
 from coord.web.api import idempotency
@@ -34,10 +34,8 @@ from coord.web.context import web_of
 from coord.web.errors import invalid
 
 MAX_WAIT_MS: Final = 600_000
-DEFAULT_TTL_MS: Final = 15_000
-TOKEN_REQUESTS: Final = (auth_pb2.LoginRequest, auth_pb2.CreateTokenRequest)
-"""Without `secret_hash`, these get a secret from this process, and their response has the token."""
 
+_TOKEN_REQUESTS: Final = (auth_pb2.LoginRequest, auth_pb2.CreateTokenRequest)
 _NO_STORE: Final = {"Cache-Control": "no-store"}
 _SMALL_BYTES: Final = 64 * 1024  # larger messages are converted in a thread
 # Writes whose second execution does no harm, so that they are retried even without a sequence.
@@ -77,13 +75,14 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
                 calling = ask() if bursts is None else bursts.run(ask)
                 if getattr(message, "wait_ms", 0):
                     calling = while_connected(request, calling, method.reads)
-                reply = await calling
+                reply: Any = await calling
             await until_sent.enter_context(closing(Downloads(client, web))).resolve(message, reply)
             fingerprint = client._core.caller.discovery.access.fingerprint
+        if token is not None:
+            reply.token = replace(token, fingerprint=fingerprint).text
         if bursts is not None:
             reply = bursts.as_requested(reply)
-        extra = {"token": replace(token, fingerprint=fingerprint).text} if token else None
-        text = await converted(reply.ByteSize(), partial(write_message, reply, extra))
+        text = await converted(reply.ByteSize(), partial(write_message, reply))
         return _Answer(text, until_sent.pop_all())
 
 
@@ -112,7 +111,6 @@ def json_response(text: str) -> Response:
 
 
 def _fill_defaults(message: Any) -> None:
-    """Fill in what the Python client would."""
     if getattr(message, "wait_ms", 0) > MAX_WAIT_MS:
         raise invalid(
             f"wait_ms must be at most {MAX_WAIT_MS} over HTTP; repeat the call to wait longer",
@@ -120,17 +118,10 @@ def _fill_defaults(message: Any) -> None:
         )
     if hasattr(message, "accept_pointers"):
         message.accept_pointers = True
-    if isinstance(message, session_pb2.OpenSessionRequest):
-        message.nonce = message.nonce or os.urandom(16)
-        message.ttl_ms = message.ttl_ms or DEFAULT_TTL_MS
-    elif isinstance(message, task_pb2.ClaimRequest):
-        message.max_tasks = message.max_tasks or 1
-        message.lease_ttl_ms = message.lease_ttl_ms or DEFAULT_TTL_MS
-        message.journal_format = message.journal_format or JOURNAL_FORMAT
-    elif message.DESCRIPTOR.name == "FetchRequest":
-        message.max_messages = message.max_messages or 1
-    elif message.DESCRIPTOR.name == "SignalRequest":
-        message.signal_id = message.signal_id or os.urandom(16).hex()
+    fill_defaults(message)
+    if isinstance(message, task_pb2.ClaimRequest):
+        fill_dialect(message)
+        message.journal_format = message.journal_format or JOURNAL_FORMAT  # it resolves pointers
 
 
 def _fill_trace(message: Any, request: Request) -> None:
@@ -146,7 +137,8 @@ def _fill_trace(message: Any, request: Request) -> None:
 
 
 def _draw_token(message: Any) -> Token | None:
-    if not isinstance(message, TOKEN_REQUESTS) or message.secret_hash:
+    """A node would do this too, but a retry must carry the same secret."""
+    if not isinstance(message, _TOKEN_REQUESTS) or message.secret_hash:
         return None
     if getattr(message, "node_id", ""):
         raise invalid("a join token needs secret_hash; use `coord token create`", "secret_hash")

@@ -6,7 +6,7 @@ from __future__ import annotations
 import base64
 import json
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import pydantic_core
@@ -15,8 +15,8 @@ from google.protobuf.descriptor import FieldDescriptor
 from coord.web.api import fields
 
 
-def write_message(message: Any, extra: Mapping[str, str] | None = None) -> str:
-    """Return the JSON text of a message, with further string members if there are any."""
+def write_message(message: Any) -> str:
+    """Return the JSON text of a message."""
     members = []
     for field in message.DESCRIPTOR.fields:
         if field.has_presence and not message.HasField(field.name):
@@ -30,7 +30,6 @@ def write_message(message: Any, extra: Mapping[str, str] | None = None) -> str:
         elif value or field.has_presence:
             suffix, (text,) = _values([value])
             members.append(f'"{field.name}{suffix}":{text}')
-    members += [f"{_quoted(name)}:{_quoted(text)}" for name, text in (extra or {}).items()]
     return "{" + ",".join(members) + "}"
 
 

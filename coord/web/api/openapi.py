@@ -9,7 +9,7 @@ from google.protobuf.descriptor import FieldDescriptor
 
 from coord.pb.comments import COMMENTS
 from coord.web.api import fields, idempotency
-from coord.web.api.calls import MAX_WAIT_MS, TOKEN_REQUESTS
+from coord.web.api.calls import MAX_WAIT_MS
 from coord.web.api.methods import ApiMethod, api_methods
 from coord.web.api.operations import SCALE_FIGURES
 from coord.web.api.streams import END, POSITION
@@ -70,9 +70,6 @@ def _operation(method: ApiMethod, schemas: dict[str, Schema]) -> Schema:
             {"name": idempotency.HEADER, "in": "header", "description": about, "schema": key}
         )
     response = _message(descriptor.output_type, schemas)
-    if method.call.request in TOKEN_REQUESTS:
-        token = {**_STRING, "description": "The new token, if the request had no secret_hash."}
-        schemas[_name_of(descriptor.output_type)]["properties"]["token"] = token
     request = _message(descriptor.input_type, schemas)
     operation = {
         "operationId": f"{service}_{descriptor.name}",

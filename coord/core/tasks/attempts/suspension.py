@@ -27,6 +27,7 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     ended, in case the reply to its request is lost."""
     queue, token = tables.queues.edit(task.queue), task.token
     task.given_back = None
+    task.dialect = lease.dialect or task.dialect  # the end of the wait will be in its journal
     lease.result = Result.RETURNED  # it costs nothing yet; whoever ends the attempt settles it
     leave(ctx, tables, queue, task)
     if tables.recorder is not None:

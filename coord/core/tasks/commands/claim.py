@@ -22,6 +22,7 @@ from coord.core.tasks.attempts.leases import time_out_waiting
 from coord.core.tasks.attempts.suspension import halt_at_claim, is_halted
 from coord.core.tasks.commands.shared import LIMIT_KEY_US
 from coord.core.tasks.declared.early import awaits_options
+from coord.core.tasks.parking import DIALECTS_LEVEL
 from coord.core.tasks.queues.ranks import view_for
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
@@ -33,6 +34,8 @@ CLAIM_US: Final = 9
 CLASS_US: Final = 2
 
 _UNBOUNDED: Final = 1 << 62
+_MAX_DIALECT_CHARS: Final = 64
+_DIALECT_CHARS: Final = "abcdefghijklmnopqrstuvwxyz0123456789._-"
 
 HandedOut = tuple[str, int, int, int]
 """As in `Claimed`."""
@@ -46,6 +49,7 @@ class ClaimTasks:
     max_tasks: int = field(hash=False)
     lease_ttl_ms: int = field(hash=False)
     worker: str = field(default="", hash=False)
+    journal_dialect: str = field(default="", hash=False)  # ignored below level 10
 
 
 class Claimed(NamedTuple):
@@ -71,6 +75,17 @@ def validate_claim(command: ClaimTasks, level: int) -> Rejected | None:
         or check_range("max_tasks", command.max_tasks, 1, LIMITS.max_batch_items)
         or check_ttl("lease_ttl_ms", command.lease_ttl_ms)
         or validate_name("worker", command.worker, empty_allowed=True)
+        or (_check_dialect(command.journal_dialect) if level >= DIALECTS_LEVEL else None)
+    )
+
+
+def _check_dialect(dialect: str) -> Rejected | None:
+    if len(dialect) <= _MAX_DIALECT_CHARS and not dialect.strip(_DIALECT_CHARS):
+        return None
+    return invalid(
+        "journal_dialect",
+        f"journal_dialect must have at most {_MAX_DIALECT_CHARS} lowercase letters, digits, dots,"
+        " hyphens and underscores",
     )
 
 
@@ -182,6 +197,8 @@ def hand_out(
         now_ms + attempt_ms if attempt_ms else 0,
         now_ms + progress_ms if progress_ms else 0,
     )
+    if command.journal_dialect and ctx.level >= DIALECTS_LEVEL:
+        lease.dialect = tables.share(command.journal_dialect)
     token = claim(ctx, tables, queue, task, lease)
     if tables.scheduling.versions.exist:
         pin_to_holder(ctx, tables, task, lease)

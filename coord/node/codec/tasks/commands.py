@@ -109,7 +109,7 @@ def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
 
 
 def _claim(m: task_pb2.ClaimRequest) -> ClaimTasks:
-    return ClaimTasks(tuple(m.queues), m.max_tasks, m.lease_ttl_ms, m.worker)
+    return ClaimTasks(tuple(m.queues), m.max_tasks, m.lease_ttl_ms, m.worker, m.journal_dialect)
 
 
 def _waiting_claim(m: task_pb2.WaitingClaim) -> WaitingClaim:

@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from coord.common import clock
+from coord.common.request_defaults import fill_defaults
 from coord.core.base.access import Need, Thing, Verb
 from coord.core.base.refusal import Reason, session_not_found
 from coord.core.base.request import Event, EventKind
@@ -249,6 +250,7 @@ class _WorkerStream(Stream):
     def _greet(self, hello: pb.WorkerHello) -> None:
         if not hello.session_id:
             raise errors.invalid("session_id must name an open session", "hello.session_id")
+        fill_defaults(hello)
         command = ClaimTasks(tuple(hello.queues), 1, hello.lease_ttl_ms, hello.worker)
         refused = validate(command)
         if refused is not None:
@@ -407,6 +409,7 @@ class _WorkerStream(Stream):
             wait_ms=wait_ms,
             worker=hello.worker,
             journal_format=hello.journal_format,
+            journal_dialect=hello.journal_dialect,
         )
 
     def _end_refused(self, sequence: int, error: CallError) -> None:

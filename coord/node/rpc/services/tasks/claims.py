@@ -20,7 +20,7 @@ from coord.node.codec.lookup import StateLookup
 from coord.node.codec.tasks.commands import ClaimResponse, TaskKind
 from coord.node.rpc.call import Call
 from coord.node.rpc.services.context import Backend, accepted
-from coord.node.rpc.services.tasks.old_workers import OldWorkers
+from coord.node.rpc.services.tasks.withholding import Withholding, settle_dialect
 from coord.node.rpc.status import refusal
 from coord.node.rpc.value_reads import ValueReader
 from coord.node.runtime.claim_queue import Claimant
@@ -47,7 +47,7 @@ class Claiming:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._reading = TurnBudget(MAX_READ_A_TURN)
-        self._old_workers = OldWorkers()
+        self._withholding = Withholding()
         self._caught_up_term: int | None = None  # the last one in which a read barrier has passed
 
     async def claim(self, call: Call) -> bytes:
@@ -58,13 +58,16 @@ class Claiming:
         if request_id is None or not request_id.session_id:
             raise refusal(session_required("claiming"))
         backend.authorize(call, command)
+        asked = call.parse(pb.ClaimRequest)
+        if settle_dialect(backend.state, asked):
+            command.journal_dialect = asked.journal_dialect
+            call.rewrite(asked)
         with backend.parked(call):
             async with backend.until_repeated(call, request_id) as is_repeat:
                 reply = await self._claim(call, command, request_id, is_repeat)
             if not reply.tasks:
                 return backend.respond(call, KIND, command, reply)
-            journal_format = call.parse(pb.ClaimRequest).journal_format
-            reply = await self._readable(call, request_id, reply, journal_format)
+            reply = await self._readable(call, request_id, reply, asked)
             return await self._respond(call, request_id, reply)
 
     async def _claim(
@@ -152,11 +155,10 @@ class Claiming:
         return backend.claim_queue.try_enter(claimant)
 
     async def _readable(
-        self, call: Call, request_id: RequestId, reply: Claimed, journal_format: int
+        self, call: Call, request_id: RequestId, reply: Claimed, asked: pb.ClaimRequest
     ) -> Claimed:
         """Release the tasks whose journals the worker cannot read, and return the others."""
-        state, session_id = self._backend.state, request_id.session_id
-        withheld = self._old_workers.withheld(state, session_id, journal_format, reply.tasks)
+        withheld = self._withholding.withheld(self._backend.state, asked, reply.tasks)
         if not withheld:
             return reply
         await self._give_back(call, request_id, list(withheld.values()))
