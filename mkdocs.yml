@@ -73,6 +73,7 @@ nav:
           - guides/client.md
           - guides/http.md
           - guides/typescript.md
+          - guides/grpc.md
           - guides/webhooks.md
       - Examples:
           - guides/examples.md
@@ -147,6 +148,7 @@ nav:
           - reference/client-conventions.md
           - reference/http.md
           - reference/typescript.md
+          - reference/worker-contract.md
           - reference/webhooks.md
           - reference/dashboard.md
           - reference/errors.md

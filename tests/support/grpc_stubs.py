@@ -1,0 +1,28 @@
+"""Python stubs as a user generates them from proto/, and the worker that uses them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from scripts.lib.gen_proto import COMPILER, PROTO, ROOT
+
+EXAMPLE = ROOT / "examples" / "plain_grpc"
+NO_COMPILER = "" if COMPILER.exists() else "grpcio-tools is not installed: run scripts/gen_proto"
+
+
+def protoc(*arguments: str) -> None:
+    """Run the compiler of grpcio-tools on all of proto/."""
+    files = map(str, sorted(PROTO.rglob("*.proto")))
+    command = [sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTO}", *arguments, *files]
+    subprocess.run(command, env={**os.environ, "PYTHONPATH": str(COMPILER)}, check=True)
+
+
+def worker_environment(folder: Path) -> dict[str, str]:
+    """Generate stubs into a folder. Return the variables with which a Python script imports them
+    as `coord.v1`, and the example as `worker`. The script cannot import the product's `coord`."""
+    protoc(f"--python_out={folder}", f"--grpc_python_out={folder}")
+    (folder / "coord" / "__init__.py").touch()
+    return {"PYTHONPATH": f"{folder}{os.pathsep}{EXAMPLE}"}
