@@ -81,7 +81,7 @@ class Application:
 
     async def watch(self, now_ns: Callable[[], int]) -> None:
         """Sample the number of tasks until cancelled."""
-        async with self._cluster.client("activity", use_session=False, timeout_ms=1_000) as client:
+        async with self._cluster.client("activity", use_session=False, timeout_ms=3_000) as client:
             while True:
                 with contextlib.suppress(CoordError):
                     sample = activity_of(await client.queues.list(), now_ns())
@@ -144,7 +144,7 @@ class Application:
     async def _drain(self, deadline: float, stop: asyncio.Event) -> None:
         clock = asyncio.get_running_loop().time
         busy_at = clock()
-        async with self._cluster.client("drain", use_session=False, timeout_ms=2_000) as client:
+        async with self._cluster.client("drain", use_session=False, timeout_ms=3_000) as client:
             while clock() < min(deadline, busy_at + IDLE_FOR_S) and not stop.is_set():
                 await asyncio.sleep(SAMPLE_EVERY_S)
                 if not await is_idle(client):

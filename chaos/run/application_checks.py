@@ -30,7 +30,7 @@ def application_checks(record: RunRecord, found: ApplicationRecord) -> dict[str,
         limit = f"--check-seconds ({record.options.check_s:g} s)"
         checks["check passed"] = _command("--check", found.check, False, limit, record)
     if found.load is not None:
-        limit = f"--drain ({record.options.drain_s:g} s) after the last fault"
+        limit = f"--drain ({record.options.drain_s:g} s) after --duration"
         checks["load finished"] = _command("--load", found.load, "unknown", limit, record)
     if record.interrupted:
         checks["run completed"] = _result("unknown", ["the run was interrupted"])

@@ -15,6 +15,7 @@ from examples.support import ledger
 
 REFUNDS = "support/refunds/"
 BANK_STALLED = "support/bank-stalled"  # while this key exists, the bank pays but does not respond
+SLOW_RESPONSE_S = 4  # under `chaos run`, so that faults hit between a payment and its record
 
 
 def secret() -> str:
@@ -53,6 +54,8 @@ async def transfer(client: Client, order: int, idempotency_key: str, reference: 
     signature = hmac.new(secret().encode(), f"{now}.{event}".encode(), "sha256").hexdigest()
     headers = {"Stripe-Signature": f"t={now},v1={signature}", "Content-Type": "application/json"}
     (await site().post("/bank/", content=event, headers=headers)).raise_for_status()
+    if "CHAOS_DIR" in os.environ:
+        await asyncio.sleep(SLOW_RESPONSE_S)
     while await client.kv.get(BANK_STALLED):  # noqa: ASYNC110
         await asyncio.sleep(0.2)
 
