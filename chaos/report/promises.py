@@ -39,8 +39,8 @@ PROMISES: Final = {
     "available": "Writes succeed in the share of the time that was asked for.",
 }
 USER_CHECKS: Final = {
-    "check passed": "The --check command exits with 0.",
-    "load finished": "The --load command exits with 0.",
+    "check command": "The --check command exits with 0.",
+    "load command": "The --load command exits with 0.",
     "run completed": "The run is not interrupted.",
     "tasks ran": "The workers complete at least one task.",
     "faults hit work": "At least one fault happens while a task is unfinished.",
@@ -48,7 +48,7 @@ USER_CHECKS: Final = {
     "no run parked": "In the end, no task is parked.",
     "no run dead": "No top-level task or workflow fails, and no message becomes a dead letter.",
     "no run stuck": "After the last fault, every run finishes and every message is acknowledged.",
-    "fault command succeeded": "Every run of --fault-command exits with 0.",
+    "fault command": "Every run of --fault-command exits with 0.",
 }
 NO_MAJORITY: Final = (
     "A fault that takes or cuts off a majority keeps writes out in every store that does not lose "

@@ -28,10 +28,10 @@ def application_checks(record: RunRecord, found: ApplicationRecord) -> dict[str,
     checks = {}
     if found.check is not None:
         limit = f"--check-seconds ({record.options.check_s:g} s)"
-        checks["check passed"] = _command("--check", found.check, False, limit, record)
+        checks["check command"] = _command("--check", found.check, False, limit, record)
     if found.load is not None:
         limit = f"--drain ({record.options.drain_s:g} s) after --duration"
-        checks["load finished"] = _command("--load", found.load, "unknown", limit, record)
+        checks["load command"] = _command("--load", found.load, "unknown", limit, record)
     if record.interrupted:
         checks["run completed"] = _result("unknown", ["the run was interrupted"])
     last = found.activity[-1] if found.activity else Activity(0, 0, 0, 0, 0)

@@ -126,7 +126,7 @@ def _of_deployed(record: RunRecord, deployed: DeployedRecord) -> dict[str, Check
         "no call hung": _in_time(record, _no_call_hung(record)),
     }
     if record.options.fault_command:
-        promises["fault command succeeded"] = _fault_command(deployed.fault_command)
+        promises["fault command"] = _fault_command(deployed.fault_command)
     return promises
 
 

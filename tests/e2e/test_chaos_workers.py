@@ -53,7 +53,7 @@ def test_a_payment_in_a_plain_step_is_invalid(tmp_path: Path) -> None:
     faults = ("--nemesis", "agent-partition:all", "--hold", "3:3", "--duration", "4")
     run = shop(tmp_path, "plain_step", *faults)
     code, printed = run.wait()
-    assert (code, verdicts(run)["check passed"]) == (1, False), printed
+    assert (code, verdicts(run)["check command"]) == (1, False), printed
     assert "was paid 2 times" in printed
     report = (run.out / "report.html").read_text(encoding="utf-8")
     for part in ("worker-2: cut off", "was paid 2 times", "chaos_shop plain_step"):
@@ -76,11 +76,14 @@ def test_a_correct_worker_survives_every_default_fault(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_dead_and_stuck_runs_are_reported(tmp_path: Path) -> None:
+def test_parked_dead_and_stuck_runs_are_reported(tmp_path: Path) -> None:
     options = ("--nemesis", "none", "--duration", "1", "--drain", "12", "--check", "true")
     run = shop(tmp_path, "unlucky", *options)
     code, printed = run.wait()
-    assert (code, verdicts(run)) == (1, {"no run dead": False, "no run stuck": False}), printed
+    assert (code, verdicts(run)) == (
+        1,
+        {"no run parked": False, "no run dead": False, "no run stuck": False},
+    ), printed
     assert "card <b>expired</b>" in printed
     assert "never" in printed
     assert "<b>expired" not in (run.out / "report.html").read_text(encoding="utf-8")
@@ -100,7 +103,7 @@ def test_a_load_that_does_no_work_has_no_verdict(tmp_path: Path, load: str, comp
     run = shop(tmp_path, "correct", *options, "--load", load)
     code, printed = run.wait()
     assert (code, complaint in printed) == (2, True), printed
-    assert ("check passed" in run.results()["promises"]) is (load == "true")
+    assert ("check command" in run.results()["promises"]) is (load == "true")
     assert not processes_of(run)
 
 

@@ -13,6 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 from agentnode import Agent, Context, PermanentError
+from coord.client import TaskState
 
 agent = Agent(queue="shop")
 ORDERS_PER_S = 4
@@ -51,6 +52,9 @@ async def unlucky(ctx: Context, order: int) -> None:
         raise PermanentError("card <b>expired</b>")
     if order == 1:
         await ctx.wait("never")
+    if order == 2:  # the replay after the signal makes another payment, so it parks
+        await ctx.once(pay, order, "key", key=os.urandom(8).hex())
+        await ctx.wait("go")
 
 
 def orders() -> range:
@@ -59,9 +63,13 @@ def orders() -> range:
 
 async def load(name: str) -> None:
     task = {"correct": correct, "plain_step": plain_step, "unlucky": unlucky}[name]
-    async with agent.connect():
+    async with agent.connect() as client:
         for order in orders():
-            await task.submit(order)
+            handle = await task.submit(order)
+            if (task, order) == (unlucky, 2):
+                while (await client.tasks.get(handle.task_id)).state is not TaskState.SUSPENDED:  # noqa: ASYNC110
+                    await asyncio.sleep(0.1)
+                await handle.signal("go")
             await asyncio.sleep(1 / ORDERS_PER_S)
 
 

@@ -66,9 +66,9 @@ def record(tmp_path: Path) -> RunRecord:
     ("changes", "expected"),
     [
         ({}, {}),
-        ({"check": CommandResult("check", 1, ())}, {"check passed": False}),
-        ({"check": CommandResult("check", None, ())}, {"check passed": "unknown"}),
-        ({"load": CommandResult("load", 1, ())}, {"load finished": "unknown"}),
+        ({"check": CommandResult("check", 1, ())}, {"check command": False}),
+        ({"check": CommandResult("check", None, ())}, {"check command": "unknown"}),
+        ({"load": CommandResult("load", 1, ())}, {"load command": "unknown"}),
         ({"exits": [WorkerExit("worker-1", 0, ())]}, {"no worker exited": False}),
         ({"activity": []}, {"tasks ran": "unknown", "faults hit work": "unknown"}),
         ({"activity": WORK[5:]}, {"faults hit work": "unknown"}),
