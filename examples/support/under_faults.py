@@ -9,10 +9,12 @@ write what they see to the ledger, a file outside the cluster. The check reads o
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import os
 import socket
 import sys
+import time
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import urlsplit
@@ -23,6 +25,7 @@ from examples.support.report import Customer
 from examples.support.scripted_model import BRIEF
 
 ARRIVAL_EVERY_S = 1.0
+AT_A_TIME = 15  # so that a slow machine builds up no backlog
 CALL_TIMEOUT_MS = 120_000  # longer than any fault
 
 
@@ -34,13 +37,22 @@ async def load(listener: socket.socket, seconds: float) -> None:
     async with Client(timeout_ms=CALL_TIMEOUT_MS) as client:
         async with asyncio.TaskGroup() as staff:
             manager = staff.create_task(manage(client))
-            async with asyncio.TaskGroup() as customers:
-                for n in range(max(1, int(seconds / ARRIVAL_EVERY_S))):
-                    customers.create_task(converse(10 * (n + 1) + n % 2))  # every second is lost
-                    await asyncio.sleep(ARRIVAL_EVERY_S)
+            await admit_customers(seconds)
             manager.cancel()
         server.should_exit = True
         await serving
+
+
+async def admit_customers(seconds: float) -> None:
+    """Start conversations for this long, and wait for them to end. Every other order is lost."""
+    orders = (10 * (n + 1) + n % 2 for n in itertools.count())
+    end, talking = time.monotonic() + seconds, set[asyncio.Task[None]]()
+    async with asyncio.TaskGroup() as customers:
+        while time.monotonic() < end:
+            talking = {one for one in talking if not one.done()}
+            if len(talking) < AT_A_TIME:
+                talking.add(customers.create_task(converse(next(orders))))
+            await asyncio.sleep(ARRIVAL_EVERY_S)
 
 
 async def converse(order: int) -> None:

@@ -44,5 +44,5 @@ def test_the_desk_passes(tmp_path: Path) -> None:
     ran = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     promises = json.loads(ran.stdout)["promises"]
-    assert promises["check passed"]["valid"] is True
+    assert promises["check command"]["valid"] is True
     assert promises["faults hit work"]["lost_leases"] > 0
