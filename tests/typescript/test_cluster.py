@@ -64,3 +64,18 @@ async def test_runs_survive_the_loss_of_a_worker_and_the_leader(cluster, workers
     assert [json.loads(task.result) for task in tasks] == [45 * one for one in range(runs)]
     effects = Counter(line for line in workers.ledger() if not line.startswith("waiting"))
     assert effects == Counter(f"paid {one}" for one in range(runs))
+
+
+async def test_a_stream_continues_after_a_failover(cluster, workers):
+    await asyncio.to_thread(cluster.up)
+    endpoints, file = ",".join(cluster.endpoints), cluster.credentials_file
+    workers.start(endpoints, {"COORD_CREDENTIALS": str(file)})
+    async with Client(endpoints, credentials=file) as client:
+        talk = await client.tasks.submit(workers.queue, type="talk")
+        payload = json.dumps(talk.task_id).encode()
+        listen = await client.tasks.submit(workers.queue, payload, type="listen")
+        await eventually(workers.ledger)
+        await asyncio.to_thread(lambda: cluster.kill(cluster.wait_for_leader()))
+        workers.open("talk")
+        heard = await client.tasks.result(listen.task_id, timeout_ms=60_000)
+    assert json.loads(heard) == ["before", "after"]

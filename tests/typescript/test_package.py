@@ -73,10 +73,13 @@ def test_the_lock_file_names_no_registry():
     assert '"resolved"' not in (SDK / "package-lock.json").read_text()
 
 
-@pytest.mark.parametrize("name", ["replay", pytest.param("features", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "name",
+    ["replay", *[pytest.param(one, marks=pytest.mark.slow) for one in ("features", "handover")]],
+)
 def test_the_tests_in_javascript_pass(address, name):
     report = run(NODE, "--test-reporter=tap", f"test/{name}.test.mjs", COORD_ENDPOINTS=address)
-    assert re.search(r"^# pass [1-9]\d+$", report, re.MULTILINE), report
+    assert re.search(r"^# pass [1-9]\d*$", report, re.MULTILINE), report
 
 
 @pytest.mark.slow

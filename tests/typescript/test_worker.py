@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from agentnode import Agent
+from agentnode import Agent, Context
 from coord.client import TaskFailedError, TaskState
 from coord.web.dashboard.story.steps import steps_of
 from tests.support.typescript import needs_typescript
@@ -124,3 +124,22 @@ async def test_a_blocked_event_loop_keeps_its_lease_for_a_while(address, client,
     await eventually(lambda: len(workers.ledger()) == 2)
     workers.start(address, edition=2)
     assert (await result(client, task_id))[0] == 2
+
+
+async def test_a_reader_gets_the_durable_output_of_a_python_task(address, client, workers):
+    agent = Agent(queue=f"{workers.queue}-python")
+
+    @agent.task(durable_output=True)
+    async def talk(ctx: Context) -> None:
+        ctx.emit("before")
+        await ctx.wait("go")
+        ctx.emit("after")
+
+    workers.start(address)
+    async with agent.connect(address), agent.serve():
+        talking = (await client.tasks.submit(f"{workers.queue}-python", type="talk")).task_id
+        await reach(client, talking, is_suspended)
+        listening = await submit(client, workers, "listen", talking)
+        await eventually(workers.ledger)
+        await client.tasks.signal(talking, "go")
+        assert await result(client, listening) == ["before", "after"]

@@ -55,6 +55,19 @@ const handlers = {
     await ctx.step("work", () => sleep(20));
     return pending.catch(() => null).then(() => "done");
   },
+  async talk(ctx) {
+    ctx.emit("before");
+    await ctx.step("gate", () => opened("talk"));
+    ctx.emit("after");
+  },
+  async listen(_, taskId) {
+    const heard = [];
+    for await (const event of client.run(taskId).stream()) {
+      heard.push(event.data ?? event.type);
+      note("heard");
+    }
+    return heard;
+  },
   async load(ctx, id) {
     let sum = 0;
     for (let step = 0; step < 10; step++) {
