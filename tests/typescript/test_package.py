@@ -45,7 +45,6 @@ def run(*command, cwd=SDK, **env):
 
 
 def check_fields(fields, message):
-    fields.pop("journalDialect", None)  # not in proto/ yet
     for name, (number, kind, *label) in fields.items():
         field = message.fields_by_camelcase_name[name]
         assert field.number == number, field.full_name
