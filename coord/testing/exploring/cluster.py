@@ -29,6 +29,7 @@ class ExposedCluster(LocalCluster):
     def __init__(self, observer: Observer, seed: int, start: datetime) -> None:
         super().__init__(seed=seed, start=start)
         self._observer = observer
+        self._refusals: list[Exception] = []  # see `expose_requests`
         self._exposed: list[ExposedFleet] = []
         self._client_channels: list[InMemoryChannel] = []
         self._deployed: Registry | None = None
@@ -41,7 +42,8 @@ class ExposedCluster(LocalCluster):
     async def __aenter__(self) -> ExposedCluster:
         await super().__aenter__()
         self._stack.push_async_callback(self._time.quiet)  # for the threads of killed handlers
-        expose_requests(self._client, partial(self._observer.reach, None), of_worker=False)
+        reach = partial(self._observer.reach, None)
+        expose_requests(self._client, reach, of_worker=False, refusals=self._refusals)
         return self
 
     def check_replays(self) -> None:

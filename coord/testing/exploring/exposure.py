@@ -10,11 +10,12 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import partial
 from types import FrameType
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 from agentnode.base.services import ContextServices
 from agentnode.replay.calls import Call, name_of
-from coord.client import Client
+from agentnode.replay.scope import current_step
+from coord.client import Client, FailedPreconditionError
 from coord.client.transport.retry import Deadline
 from coord.common import clock
 from coord.testing import lives
@@ -26,6 +27,7 @@ from coord.testing.exploring.faults import (
     FREEZE,
     LONG_DELAY,
     OUTAGE,
+    PAST_TIMEOUT,
     REORDER,
     SLOW,
     Forms,
@@ -33,14 +35,24 @@ from coord.testing.exploring.faults import (
 from coord.testing.exploring.places import Place, calling_place, defining_place, sleeping_place
 from coord.testing.exploring.scheduling import current_place
 
+_T = TypeVar("_T")
+
 _IN_STEP: Final = CRASH + FREEZE + REORDER
 _AROUND_STEP: Final = _IN_STEP + FAIL + SLOW
 # The client sends these in batches, from tasks that have no frame of the user's.
 _BATCHED: Final = ("Tasks.Submit", "Topics.Publish", "Topics.Acknowledge")
 # The SDK's own requests, which `at_record` covers.
 _INTERNAL: Final = ("Journal.Write", "Journal.Read", "Waits.Suspend")
+_ANSWERS: Final = ("Signal", "Decide")  # in the names of requests that a run may be waiting for
 _KEY: Final = re.compile(r"""'.*'|".*"|\bt\d+$""")
-_ARGUMENTS_HASH: Final = re.compile(r":[0-9a-f]{16}\b")
+# The SDK's names for its entries, and what a report says instead.
+_PLAIN_WORDS: Final = (
+    (re.compile(r":[0-9a-f]{16}\b"), ""),
+    (re.compile(r"the wait '\$approval:[^']*'"), "the wait for an approval"),
+    (re.compile(r"the wait '(?:\$task:|child )(t\d+)[^']*'"), r"the wait for child \1"),
+    (re.compile(r"the wait '\$[^']*'"), "a wait"),
+    (re.compile("cluster recorded"), "cluster records"),
+)
 
 
 class Moment(NamedTuple):
@@ -71,8 +83,21 @@ def at_record(where: str) -> Moment:
     forms = OUTAGE if where.startswith("before") else ()
     if "the outcome of step" not in where:  # a step has points of its own on either side
         forms += CRASH + DELAY + DEPLOY if forms else CRASH
-    text = _ARGUMENTS_HASH.sub("", where).replace("cluster recorded", "cluster records", 1)
+    text = where
+    for pattern, words in _PLAIN_WORDS:
+        text = pattern.sub(words, text)
     return Moment(_KEY.sub("", where), text, forms, current_place())
+
+
+async def exposed_handler(work: Coroutine[Any, Any, _T], reach: Reach) -> _T:
+    """Await a handler, with a point after each of its sleeps that is not part of a step."""
+
+    async def after_sleep(asleep: Place) -> None:
+        if current_step() is None:
+            await reach(Moment("after sleep", "after a sleep", _IN_STEP + SLOW, asleep))
+
+    outcome: _T = await _Watched(work, after_sleep)
+    return outcome
 
 
 def exposed_call(call: Call, services: ContextServices, reach: Reach) -> Call:
@@ -87,7 +112,7 @@ def exposed_call(call: Call, services: ContextServices, reach: Reach) -> Call:
     after = Moment(f"after {action}", ran, _AROUND_STEP, place)
 
     def after_sleep(asleep: Place) -> Coroutine[Any, Any, None]:
-        return reach(Moment(f"in {action}", f"in the middle of {shown}", _IN_STEP, asleep))
+        return reach(Moment(f"in {action}", f"in the middle of {shown}", _IN_STEP + SLOW, asleep))
 
     async def on_loop() -> Any:
         await reach(before)
@@ -165,8 +190,11 @@ class _Watched:
                 turn = partial(work.throw, error)
 
 
-def expose_requests(client: Client, reach: Reach, *, of_worker: bool) -> None:
-    """Put points around the requests that the user's code makes through a client."""
+def expose_requests(
+    client: Client, reach: Reach, *, of_worker: bool, refusals: list[Exception] | None = None
+) -> None:
+    """Put points around the requests that the user's code makes through a client. `refusals` gets
+    the errors of signals and decisions that were refused after a fault had delayed them."""
     caller = client._core.caller
     send = caller.call
 
@@ -179,10 +207,18 @@ def expose_requests(client: Client, reach: Reach, *, of_worker: bool) -> None:
         if of_worker or not options.get("reads"):
             # The other calls of a batch have deadlines of their own, which must not expire.
             forms += DELAY if name in _BATCHED else DELAY + LONG_DELAY
+        is_answer = not of_worker and any(one in name for one in _ANSWERS)
+        forms += (PAST_TIMEOUT,) if is_answer else ()
         began_s = clock.now_s()
         await reach(Moment(f"before {name}", f"before the request {name}", forms, place))
-        deadline._at_s += clock.now_s() - began_s  # as if the call had been made only now
-        reply = await send(method, request, deadline, **options)
+        held_s = clock.now_s() - began_s
+        deadline._at_s += held_s  # as if the call had been made only now
+        try:
+            reply = await send(method, request, deadline, **options)
+        except FailedPreconditionError as error:
+            if is_answer and held_s >= 1 and refusals is not None:
+                refusals.append(error)
+            raise
         if of_worker:
             await reach(Moment(f"after {name}", f"after the request {name}", _IN_STEP, place))
         return reply

@@ -37,7 +37,7 @@ class Freeze:
     async def reached(self, attempt: Attempt, action: str) -> None:
         """Note that a handler is at a point. It waits there while the frozen worker wakes."""
         if self._size == WAKE_ALONGSIDE and action == self._action and self._succeeds(attempt):
-            await self._wait_for_wake("when its successor has come equally far")
+            await self._wait_for_wake(", when its successor has come equally far")
 
     async def ended(self, attempt: Attempt) -> None:
         """Note that a handler has ended. Its result waits while the frozen worker wakes."""
@@ -46,7 +46,7 @@ class Freeze:
             self.ends += 1
             if self.ends >= self._size:
                 who = "its successor" if is_first else f"task {attempt.held.claim.task_id}"
-                await self._wait_for_wake(f"after {who} has run")
+                await self._wait_for_wake(f", after {who} has run")
 
     def close(self) -> None:
         """Cancel what is still to come."""
@@ -68,7 +68,7 @@ class Freeze:
 
     async def _thaw(self, when: str) -> None:
         await self._cluster.settle()
-        self.woke = f", and wakes up at {self._cluster._elapsed_ms / 1_000:g} s {when}".rstrip()
+        self.woke = f", and wakes up at {self._cluster._elapsed_ms / 1_000:g} s{when}"
         if self._session is not None:
             self._session.cancel()
         # A step that was in flight can outrun the news that its lease is lost: it may be in a

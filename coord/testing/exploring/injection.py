@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import Counter
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -15,6 +16,7 @@ from coord.testing.exploring.cluster import ExposedCluster
 from coord.testing.exploring.exposure import Moment
 from coord.testing.exploring.faults import (
     DEPLOY_BY_KILL,
+    PAST_TIMEOUT,
     Fault,
     Form,
     Kind,
@@ -27,6 +29,7 @@ from coord.testing.exploring.scheduling import Freezer
 from coord.testing.exploring.workers import Attempt, ExposedProcess, current_attempt
 
 _REORDER_S: Final = 0.001
+_BUSY_S: Final = 60  # a handler that ends sooner was probably not woken by a timeout
 # The first words of the subjects of those warnings that are about wrong results.
 _UNSAFE: Final = frozenset(
     {"anyio", "arguments", "cached", "generated", "key", "object", "output", "recorded", "round"}
@@ -83,6 +86,7 @@ class Injector:
         self._actors: dict[str, str] = {}
         self._types: Counter[str] = Counter()
         self._freezer: Freezer | None = None
+        self._handler_ended = asyncio.Event()
         self._is_closed = False
 
     def close(self) -> None:
@@ -107,6 +111,7 @@ class Injector:
 
     async def ended(self, attempt: Attempt) -> None:
         """Note that a handler has ended, before the cluster learns of it."""
+        self._handler_ended.set()
         for freeze in () if self._is_closed else tuple(self.freezes.values()):
             await freeze.ended(attempt)
 
@@ -168,8 +173,18 @@ class Injector:
             cluster._outside(cluster._depose_leader, size)
         elif kind is Kind.DEPLOY and self._deploy is not None:
             cluster._outside(cluster._deploy, self._deploy, size == DEPLOY_BY_KILL)
+        elif fault.form == PAST_TIMEOUT:
+            await self._wait_for_timeout()
         else:
             await asyncio.sleep(size or _REORDER_S)
+
+    async def _wait_for_timeout(self) -> None:
+        await asyncio.sleep(_BUSY_S)
+        self._handler_ended.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(PAST_TIMEOUT.size):
+                await self._handler_ended.wait()
+        await asyncio.sleep(1)
 
 
 def _is_offered(form: Form, point: Point) -> bool:
@@ -180,10 +195,11 @@ def _describe(
     form: Form, process: ExposedProcess | None, attempt: Attempt | None, moment: Moment
 ) -> str:
     how = " by killing the old workers" if form.size == DEPLOY_BY_KILL else " gracefully"
-    text = f"{_WHAT_HAPPENS[form.kind].format(size=form.size, how=how)} {moment.text}"
+    what = "a timeout expires" if form == PAST_TIMEOUT else _WHAT_HAPPENS[form.kind]
+    text = f"{what.format(size=form.size, how=how)} {moment.text}"
     place = "" if moment.place is None else f" ({moment.place})"
     if attempt is None:
         return f"{text}{', in the scenario' if process is None else ''}{place}"
     if not place and attempt.place is not None:
-        place = f" (after {attempt.place})"
+        place = f" (last seen at {attempt.place})"
     return f"{text}, in task {attempt.held.claim.task_id} {attempt.held.claim.type!r}{place}"

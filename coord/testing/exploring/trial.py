@@ -15,7 +15,7 @@ from agentnode.handler.registry import Registry
 from coord.client import Client, CoordError, Task, TaskState, WorkflowState
 from coord.testing.cluster import LocalCluster
 from coord.testing.exploring import dates
-from coord.testing.exploring.faults import Fault, Kind, Point, Schedule
+from coord.testing.exploring.faults import PAST_TIMEOUT, Fault, Kind, Point, Schedule
 from coord.testing.exploring.freezing import LONGEST_FREEZE_S
 from coord.testing.exploring.injection import Injector, Strike
 from coord.testing.exploring.places import waiting_place
@@ -116,7 +116,7 @@ async def run_trial(setup: Setup, schedule: Schedule, baseline: Trial | None) ->
                 if Kind.DATE not in setup.without:
                     listeners.append(stack.enter_context(dates.following(lambda: cluster.now)))
                 await _run(setup, injector, watchdog, trial)
-                if trial.error and baseline and await _has_exhausted_a_task(injector, baseline):
+                if baseline is not None and await _is_excused(trial, injector, baseline):
                     trial.error = None
     finally:
         injector.release_loop()
@@ -136,6 +136,7 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
     cluster = injector.cluster
 
     async def scenario() -> BaseException | None:
+        __tracebackhide__ = True
         try:
             await setup.scenario(cluster)
         except (KeyboardInterrupt, SystemExit, GeneratorExit):
@@ -157,6 +158,7 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
         else:
             place, hours = waiting_place(running.get_coro()), trial.elapsed_ms / 3_600_000
             lines = [
+                *await _parked(injector),
                 f"the scenario is stuck: after {hours:,.1f} hours of virtual time, it still waits"
                 + (f" at {place}" if place else ""),
                 *await _explanations(cluster._client, injector),
@@ -171,10 +173,7 @@ async def _verdict(
     setup: Setup, injector: Injector, error: BaseException | None
 ) -> BaseException | None:
     """Return the scenario's error, or the first problem that the scenario has not noticed."""
-    problems = []
-    if any(isinstance(one.outcome, Unhandled) for one in injector.attempts):
-        page = await injector.cluster._client.tasks.search(parked=True, limit=_SHOWN_RUNS)
-        problems += [f"{_named(one)} is parked: {one.parked}" for one in page.tasks]
+    problems = await _parked(injector)
     try:
         injector.cluster.check_replays()
     except AssertionError as difference:
@@ -194,6 +193,13 @@ async def _verdict(
     return error
 
 
+async def _parked(injector: Injector) -> list[str]:
+    if not any(isinstance(one.outcome, Unhandled) for one in injector.attempts):
+        return []
+    page = await injector.cluster._client.tasks.search(parked=True, limit=_SHOWN_RUNS)
+    return [f"{_named(one)} is parked: {one.parked}" for one in page.tasks]
+
+
 async def _explanations(client: Client, injector: Injector) -> list[str]:
     """Return why each unfinished run does not finish."""
     places = {one.held.claim.task_id: one.place for one in injector.attempts}
@@ -201,8 +207,7 @@ async def _explanations(client: Client, injector: Injector) -> list[str]:
     lines = []
     try:
         for task in await client.tasks.list(states=unfinished, limit=_SHOWN_RUNS):
-            why = task.parked and f"It is parked: {task.parked}"
-            why = why or (await client.tasks.explain(task.task_id)).summary
+            why = "parked" if task.parked else (await client.tasks.explain(task.task_id)).summary
             place = places.get(task.task_id)
             lines.append(f"{_named(task)}{f', last seen at {place}' if place else ''}: {why}")
         for run in await client.workflows.list(state=WorkflowState.RUNNING, limit=_SHOWN_RUNS):
@@ -211,6 +216,18 @@ async def _explanations(client: Client, injector: Injector) -> list[str]:
     except CoordError as error:
         lines.append(f"The cluster cannot explain why: {error}")
     return lines
+
+
+async def _is_excused(trial: Trial, injector: Injector, baseline: Trial) -> bool:
+    """Return whether a run has failed only because the faults went beyond what it can expect."""
+    if trial.error is None:
+        return False
+    # A scenario answers in time, unless it shows that it expects otherwise by catching the refusal.
+    refusals = injector.cluster._refusals
+    is_late = any(one.fault.form == PAST_TIMEOUT for one in injector.strikes)
+    if trial.error in refusals or (is_late and not refusals):
+        return True
+    return await _has_exhausted_a_task(injector, baseline)
 
 
 async def _has_exhausted_a_task(injector: Injector, baseline: Trial) -> bool:

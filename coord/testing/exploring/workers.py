@@ -87,7 +87,8 @@ class _Runner(MortalRunner):
         reach = partial(self._observer.reach, self._process)
         expose = partial(exposure.exposed_call, services=services, reach=reach)
         try:
-            return await super()._start(held, replace(services, expose=expose))
+            work = super()._start(held, replace(services, expose=expose))
+            return await exposure.exposed_handler(work, reach)
         finally:
             thread = getattr(services.loop, "thread", None)
             if thread is not None and self._life.over:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from datetime import UTC, datetime
 
 import pytest
 
 from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError
+from coord.client import FailedPreconditionError
 from coord.testing import explore
 from coord.testing.exploring.faults import Kind
 from tests.support import planted_faults as planted
@@ -176,6 +178,44 @@ async def test_a_correct_program_survives_every_fault():
         assert await handle.result() == "Ab!"
 
     assert await explore(scenario, seconds=200) > 100
+
+
+@agent.task()
+async def publishes_anyway(ctx: Context) -> str:
+    with contextlib.suppress(TimeoutError):
+        return await ctx.wait("verdict", timeout_ms=4 * 3_600_000)
+    return "published"
+
+
+@pytest.mark.parametrize("expects_to_be_late", [False, True])
+async def test_a_signal_comes_after_a_long_timeout_if_the_scenario_expects_it(expects_to_be_late):
+    async def scenario(cluster):
+        cluster.work(agent)
+        handle = await publishes_anyway.submit()
+        with contextlib.suppress(*[FailedPreconditionError] * expects_to_be_late):
+            await handle.signal("verdict", "rejected")
+        assert await handle.result() == "rejected"
+
+    with pytest.raises(AssertionError) if expects_to_be_late else contextlib.nullcontext():
+        await explore(scenario, seconds=200, without=only("delay"))
+
+
+@agent.task()
+async def without_steps(ctx: Context) -> int:
+    await asyncio.sleep(1)
+    calls.append(ctx.attempt)
+    return ctx.attempt
+
+
+async def test_a_worker_freezes_in_a_handler_without_steps():
+    async def scenario(cluster):
+        calls.clear()
+        cluster.work(agent)
+        assert await (await without_steps.submit()).result() == calls[-1]
+
+    with pytest.raises(AssertionError) as caught:
+        await explore(scenario, seconds=200, without=only("freeze"))
+    assert "the worker freezes after a sleep" in caught.value.__notes__[0]
 
 
 class Bank:
