@@ -33,6 +33,8 @@ ORIGIN_KEY: Final = "coord-origin"
 # the call is made.
 FORWARD_KEY_KEY: Final = "coord-forward-key"
 PRINCIPAL_KEY: Final = "coord-principal"
+# Metadata of a call stream on which a follower forwards the calls of many clients.
+MERGED_KEY: Final = "coord-merged"
 # Metadata that names the namespace of a call: the name, or a slash and the percent-encoded name.
 NAMESPACE_KEY: Final = "coord-namespace"
 # Metadata that requests a stale read: the node answers from its applied state, which may be at most
@@ -78,6 +80,7 @@ class CallContext:
     caller of all calls on it; so is `owner` (see `Call.owner`)."""
 
     __slots__ = ("_expires_at", "_loop", "_peer", "caller", "metadata", "owner", "trailing")
+    shares_caller = True
 
     def __init__(
         self,
@@ -109,6 +112,18 @@ class CallContext:
     def peer(self) -> str:
         """Return the connection of the stream."""
         return self._peer
+
+
+class MergedContext(CallContext):
+    """The context of a call on a follower's stream. The call names its own caller, so it is
+    authenticated and counted like a unary one."""
+
+    __slots__ = ()
+    shares_caller = False
+
+    def invocation_metadata(self) -> Metadata:
+        """Return the metadata, as gRPC's context does."""
+        return self.metadata
 
 
 class Call:
@@ -159,7 +174,7 @@ class Call:
         self._reserved = 0
         self._owner: str | None = None
         self._namespace: str | None = None
-        self.on_stream = isinstance(context, CallContext)
+        self.on_stream = isinstance(context, CallContext) and context.shares_caller
         if self.on_stream:
             self.metadata: Metadata = context.metadata
             self.caller = context.caller
@@ -341,7 +356,8 @@ class Method:
     `local_if` holds is served on this node although the method needs the leader. `answer_bytes`
     returns the maximum size of a large response; a node reserves room for it before it forwards the
     call. `relay` replaces plain forwarding by several steps; it receives a function that forwards a
-    call."""
+    call. A follower merges the calls of a method that `merges` (`coord.node.rpc.merging`), which
+    must be a write that is answered promptly."""
 
     path: str
     handler: Handler
@@ -352,6 +368,7 @@ class Method:
     local_if: Callable[[Call], bool] | None = None
     answer_bytes: Callable[[Call], int] | None = None
     relay: Callable[[Call, Handler], Awaitable[bytes]] | None = None
+    merges: bool = False
 
 
 class Service(Protocol):

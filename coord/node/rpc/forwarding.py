@@ -2,6 +2,9 @@
 
 A forwarded call that certainly did nothing is repeated at the current leader. If contact is lost
 during a write, its outcome is indefinite: it may have happened.
+
+Each call is a unary call, except small journal writes, which share a stream while the leader offers
+one (`coord.node.rpc.merging`).
 """
 
 from __future__ import annotations
@@ -14,11 +17,12 @@ from urllib.parse import quote
 import grpc
 import grpc.aio
 
-from coord.core.base.access import INTERNAL, Principal
+from coord.core.base.access import ANONYMOUS, INTERNAL, Principal
 from coord.node.codec.principal import principal_text
 from coord.node.rpc.call import (
     FORWARD_KEY_KEY,
     FORWARDED_KEY,
+    MERGED_KEY,
     ORIGIN_KEY,
     PRINCIPAL_KEY,
     Call,
@@ -26,12 +30,15 @@ from coord.node.rpc.call import (
 )
 from coord.node.rpc.credentials import AUTHORIZATION_KEY, ETCD_TOKEN_KEY
 from coord.node.rpc.dispatcher import RerouteError
+from coord.node.rpc.merging import MAX_CALL_BYTES, MergedCalls
 from coord.node.rpc.metadata import check_forwardable
 from coord.node.rpc.status import DETAILS_KEY, code_in, reason_in
+from coord.node.rpc.streams.calls import PATH as CALLS_PATH
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, ServiceReason
 from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.sliced_calls import SlicedCalls
+from coord.pb import stream_pb2
 from coord.replication.forward_keys import ForwardKeys
 from coord.security.channels import DIRECT, INSECURE, Security, aio_channel
 
@@ -52,6 +59,7 @@ _OWN_KEYS: Final = (
     ORIGIN_KEY,
     FORWARDED_KEY,
     FORWARD_KEY_KEY,
+    MERGED_KEY,
     PRINCIPAL_KEY,
 )
 _CONTACT_LOST: Final = {
@@ -77,6 +85,7 @@ _OPTIONS: Final = (
 )
 # After a failed DNS lookup, gRPC backs off for up to two minutes, and no option shortens that.
 _REPLACE_FAILING_AFTER_S: Final = 2.0
+_MERGE_AGAIN_AFTER_S: Final = 1.0  # the end of a stream
 
 
 class NodeChannels(Protocol):
@@ -106,6 +115,7 @@ class _Channel:
         self.is_misdirected = False
         self._closing: asyncio.Task[None] | None = None
         self.calls: set[Any] = set()
+        self.merged: MergedCalls | None = None
 
     def hold(self) -> _Channel:
         """Keep the connection open until `release`."""
@@ -147,7 +157,7 @@ class _Channel:
 
     def _close_if_unused(self) -> None:
         if self._retired and not self._holders and self._closing is None:
-            self._closing = asyncio.get_running_loop().create_task(self._channel.close())
+            self._closing = asyncio.get_running_loop().create_task(self.close())
 
     async def connect(self, timeout_s: float) -> bool:
         """Return whether the connection is established. Before that, certainly nothing has been
@@ -181,6 +191,8 @@ class _Channel:
         return self._channel.stream_stream(path)(metadata=metadata)
 
     async def close(self) -> None:
+        if self.merged is not None:
+            await self.merged.close()
         await self._channel.close()
 
 
@@ -220,20 +232,21 @@ class Forwarder:
             channel.release()
 
     async def _forward(self, method: Method, call: Call, channel: _Channel) -> bytes:
-        loop = asyncio.get_running_loop()
-        if not await channel.connect(min(call.remaining_s(loop.time()), self._connect_timeout_s)):
-            raise RerouteError(errors.no_leader(), contact=False)
-        remaining_s = call.remaining_s(loop.time())
-        metadata = self._metadata_for(call, channel.address)
-        sent = channel.start(method.path, call.raw, remaining_s, metadata)
+        sent: Any = self._merge(method, call, channel) if method.merges else None
+        if sent is None:
+            now = asyncio.get_running_loop().time
+            if not await channel.connect(min(call.remaining_s(now()), self._connect_timeout_s)):
+                raise RerouteError(errors.no_leader(), contact=False)
+            metadata = self._metadata_for(call, channel.address)
+            sent = channel.start(method.path, call.raw, call.remaining_s(now()), metadata)
         channel.calls.add(sent)
         try:
             response = bytes(await sent)
-        except grpc.aio.AioRpcError as error:
+        except (grpc.aio.AioRpcError, CallError) as error:
             failure = _failure(method, error)
             if isinstance(failure, RerouteError):
                 channel.note_refusal()
-            raise failure from error
+            raise failure from None
         except asyncio.CancelledError:
             if sent in channel.calls:
                 raise
@@ -244,6 +257,27 @@ class Forwarder:
             channel.calls.discard(sent)
         channel.refused_since_s = None
         return response
+
+    def _merge(self, method: Method, call: Call, channel: _Channel) -> asyncio.Future[bytes] | None:
+        """Start a call on the shared stream, or return None if it has to travel alone."""
+        merged, now = channel.merged, asyncio.get_running_loop().time()
+        if merged is None or now > merged.ended_at + _MERGE_AGAIN_AFTER_S:
+            metadata = (*self._proof_for(channel.address, ANONYMOUS), (MERGED_KEY, "1"))
+            merged = channel.merged = MergedCalls(channel.open(CALLS_PATH, metadata))
+        if not merged.has_capacity or len(call.raw) > MAX_CALL_BYTES:
+            return None
+        message = stream_pb2.StreamCall(method=method.path, request=call.raw)
+        fields = message.metadata
+        for key, value in _metadata_of(call):
+            if isinstance(value, bytes):
+                return None
+            fields[key] = value
+        fields[ORIGIN_KEY] = call.connection
+        if self._security is not None:
+            fields[PRINCIPAL_KEY] = quote(principal_text(call.principal))
+        if message.ByteSize() > MAX_CALL_BYTES:
+            return None
+        return merged.add(message, call.expires_at)
 
     async def open_stream(self, path: str, call: Call, address: str) -> Any:
         """Open a stream to the leader on behalf of a client. Raises CallError if there is no
@@ -301,11 +335,8 @@ class Forwarder:
         return channel
 
     def _metadata_for(self, call: Call, address: str) -> _Metadata:
-        own = [(k, v) for k, v in call.metadata.items() if not k.startswith(_OWN_KEYS)]
-        if call.on_stream:
-            check_forwardable(own)
         proof = self._proof_for(address, call.principal)
-        return (*own, *proof, (ORIGIN_KEY, call.connection))
+        return (*_metadata_of(call), *proof, (ORIGIN_KEY, call.connection))
 
     def _proof_for(self, address: str, principal: Principal = INTERNAL) -> _Metadata:
         """Return the metadata that tells the node at this address who forwards a call, and for
@@ -338,6 +369,14 @@ class Forwarder:
             self._abandoning.add((channel, sent))
 
 
+def _metadata_of(call: Call) -> list[tuple[str, str | bytes]]:
+    """Return the client's metadata that is passed on. Raises CallError if gRPC cannot send it."""
+    own = [(k, v) for k, v in call.metadata.items() if not k.startswith(_OWN_KEYS)]
+    if own and call.on_stream:
+        check_forwardable(own)
+    return own
+
+
 def _abandon(call: tuple[_Channel, Any]) -> None:
     """Stop waiting for this call."""
     channel, sent = call
@@ -358,17 +397,22 @@ def _answer(error: grpc.aio.AioRpcError) -> CallError | None:
         if key == DETAILS_KEY:
             details = value if isinstance(value, bytes) else value.encode("latin-1")
             reason, message = reason_in(details), error.details() or ""
-            if reason == ServiceReason.UNKNOWN_FORWARDER:
-                # The leader has just started, or this node has, and they have not met yet.
-                return errors.no_leader()
-            return CallError(code_in(error.code()), reason, message, details=details)
+            return _for_client(CallError(code_in(error.code()), reason, message, details=details))
     return None
 
 
-def _failure(method: Method, error: grpc.aio.AioRpcError) -> Exception:
-    answer = _answer(error)
+def _for_client(answer: CallError) -> CallError:
+    if answer.reason == ServiceReason.UNKNOWN_FORWARDER:
+        # The leader has just started, or this node has, and they have not met yet.
+        return errors.no_leader()
+    return answer
+
+
+def _failure(method: Method, error: grpc.aio.AioRpcError | CallError) -> Exception:
+    answer = _for_client(error) if isinstance(error, CallError) else _answer(error)
     if answer is not None:
         return RerouteError(answer) if answer.reason in _ELSEWHERE else answer
+    assert isinstance(error, grpc.aio.AioRpcError)
     message = error.details() or ""
     if error.code() in _CONTACT_LOST:
         return _contact_lost(method, f"lost contact with the leader: {message}")

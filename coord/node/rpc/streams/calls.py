@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from coord.node.codec import wire
-from coord.node.rpc.call import CallContext
+from coord.node.rpc.call import MERGED_KEY, CallContext, MergedContext
 from coord.node.rpc.status import failure_message
 from coord.node.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.node.runtime import errors
@@ -26,6 +26,7 @@ from coord.node.runtime.slices import cancel_all
 from coord.pb import stream_pb2 as pb
 
 PATH: Final = "/coord.v1.Stream/Calls"
+WELCOME_ID: Final = 0  # of the answer that accepts a follower's stream: `coord.node.rpc.merging`
 _RETRY_AFTER_MS: Final = 100
 _MAX_OPEN_CALLS: Final = 8_192  # of one stream
 _BEGUN_A_TURN: Final = 64
@@ -65,6 +66,10 @@ class _ClientStream(Stream):
         self._owner = handle.owner
         self._loop = asyncio.get_running_loop()
         self._open: dict[int, asyncio.Task[None]] = {}
+        self._context = CallContext
+        if self._caller.forwarder is not None and MERGED_KEY in self._metadata:
+            self._context = MergedContext
+            self._put(pb.Answer(id=WELCOME_ID))
 
     async def on_message(self, batch: pb.CallBatch) -> None:
         """See `Stream.on_message`."""
@@ -97,7 +102,7 @@ class _ClientStream(Stream):
         metadata = self._metadata
         if own := call.metadata:
             metadata = {**metadata, **{key: own[key] for key in own}}  # far faster than `**own`
-        context = CallContext(
+        context = self._context(
             self._loop, metadata, call.timeout_ms, self._peer, self._caller, self._owner
         )
         serving = self._serve(call.id, call.method, call.request, context)

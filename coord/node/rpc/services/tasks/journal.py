@@ -39,7 +39,7 @@ class JournalService:
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
-        yield Method(f"{_PATH}Write", self.write, needs=None, writes=True)
+        yield Method(f"{_PATH}Write", self.write, needs=None, writes=True, merges=True)
         yield read_method(
             f"{_PATH}Read", self.read, reads(Thing.QUEUE, _QUEUE), MAX_PAGE_BYTES + _MAX_ENTRY_BYTES
         )
