@@ -74,7 +74,7 @@ class Election:
         self._deadline = min(self._deadline, fast)
 
     def may_stand(self, now: float) -> None:
-        """Note that this node votes from now on. Without a leader, there is nothing to wait for."""
+        """Note that this node can vote from now on. Without a leader, it need not wait."""
         if not self.leader_is_fresh(now):
             self.lost_leader(now)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from coord.replication.election import ElectionTimes
 from coord.replication.port import NotLeaderError, OutcomeUnknownError, ReplicationError, Role
 from coord.replication.settings import ReplicaSettings
 from tests.support.replication import RealCluster
@@ -71,6 +72,25 @@ async def test_everything_acknowledged_is_there_after_a_restart_of_all(tmp_path:
         for machine in cluster.machines.values():
             present = {data for _, data in machine.commands}
             assert {b"%d" % i for i in range(50)} <= present
+
+
+async def test_a_restart_waits_for_no_election_timeout_and_deposes_no_leader(
+    tmp_path: Path,
+) -> None:
+    async with RealCluster(tmp_path) as cluster:
+        await cluster.propose(b"x")
+        await cluster.converged()
+    cluster._settings = ReplicaSettings(election=ElectionTimes(600, 601))
+    async with cluster:
+        await cluster.propose(b"y")
+        leader = await cluster.leader()
+        term = leader.status().term
+        for node_id in set(cluster.ids) - {cluster.leader_id()}:
+            await cluster.stop(node_id)
+            await cluster.start(node_id)
+            await cluster.propose(b"z")
+            await cluster.converged()
+        assert (leader.status().role, leader.status().term) == (Role.LEADER, term)
 
 
 async def test_pending_proposals_end_unknown_when_the_node_stops(tmp_path: Path) -> None:

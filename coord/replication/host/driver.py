@@ -53,6 +53,7 @@ class ReplicaDriver:
         self.active: Replica | None = None
         self.transport: PeerTransport | None = None
         self._detached = False
+        self._has_connected = False
         self._flush_scheduled = False
         self._apply_scheduled = False
         self._work_scheduled = False
@@ -186,9 +187,15 @@ class ReplicaDriver:
         self._after()
 
     def on_connected(self, peer_id: str) -> None:
-        """Note that messages can be sent to the peer."""
+        """Note that messages can be sent to the peer.
+
+        After a restart of all nodes there is no leader to wait for. So a node begins its pre-vote
+        with its first connection. If there is a leader, the peers refuse."""
         if (replica := self.active) is not None:
             self._call(replica.connected, peer_id)
+            if not self._has_connected:
+                self._has_connected = True
+                replica.context.election.may_stand(self._now)
 
     def on_disconnected(self, peer_id: str) -> None:
         """Note that the connection to the peer has ended."""
