@@ -283,10 +283,11 @@ class Segment:
             self._db.execute("UPDATE records SET head = ?, body = ? WHERE revision = ?", given)
 
     def seal(self) -> None:
-        """Merge the index into one tree, which makes searches faster, and `sync`."""
+        """Merge the index into one tree, which makes searches faster, `sync`, and free the cache."""
         self._db.execute("INSERT INTO terms (terms) VALUES ('optimize')")
         self._measure()
         self.sync()
+        self._db.execute("PRAGMA shrink_memory")
 
     def sync(self) -> None:
         """Make all changes durable, and empty SQLite's log, which may contain erased records."""

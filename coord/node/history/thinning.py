@@ -56,6 +56,7 @@ def contents_of(segment: Segment, budget_bytes: int) -> Contents:
             found += _by_path(db, query)
         query = "SELECT path, group_concat(hex(entries), '') FROM held JOIN owners USING (revision)"
         values = [(path, _sampled(digits, budget_bytes)) for path, digits in _by_path(db, query)]
+    db.execute("PRAGMA shrink_memory")  # old segments are rarely read
     weights = Counter[str]()
     for path, number in found:
         weights[path] += int(number)
