@@ -283,7 +283,7 @@ class Segment:
             self._db.execute("UPDATE records SET head = ?, body = ? WHERE revision = ?", given)
 
     def seal(self) -> None:
-        """Merge the index into one tree, which makes searches faster, `sync`, and free the cache."""
+        """Merge the index into one tree for faster searches, `sync`, and free the cache."""
         self._db.execute("INSERT INTO terms (terms) VALUES ('optimize')")
         self._measure()
         self.sync()
