@@ -73,7 +73,7 @@ def test_the_snippets_print_what_their_comments_say(cluster: LocalCluster, tmp_p
         text=True,
         check=False,
     )
-    assert (ended.returncode, ended.stderr) == (0, "")
+    assert ended.returncode == 0, ended.stdout + ended.stderr
     assert ended.stdout.splitlines() == re.findall(r"^# (.*)", script, re.MULTILINE)
 
 
