@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -43,7 +44,9 @@ worker.serve(sys.argv[1].split(","), "failover", {"job": job})
 
 def test_the_excerpts_are_from_the_example() -> None:
     source = (EXAMPLE / "worker.py").read_text()
-    assert [block in source for block in PAGE.blocks("python")] == [True, True]
+    function, method = PAGE.blocks("python")
+    assert function in source
+    assert textwrap.indent(method, "    ") in source
 
 
 @pytest.mark.slow
