@@ -19,7 +19,7 @@ _LETTERS = "eeeeeeeeeeeetttttttttaaaaaaaaoooooooiiiiiiinnnnnnnsssssshhhhhhrrrrrr
 
 
 @functools.cache
-def _corpus() -> str:
+def corpus() -> str:
     """Return about a megabyte of words whose frequencies follow Zipf's law. Short words are the
     frequent ones, and the text compresses to 46 %, a little less well than English prose."""
     source = random.Random(1)
@@ -35,9 +35,9 @@ def reply(run: str, step: int, size: int) -> str:
     """Return the text of one step. No two steps have the same text, so no system gains from
     deduplication."""
     head = f"{run} {step} "
-    corpus = _corpus()
-    start = zlib.crc32(head.encode()) % (len(corpus) - size)
-    return (head + corpus[start : start + size])[:size]
+    text = corpus()
+    start = zlib.crc32(head.encode()) % (len(text) - size)
+    return (head + text[start : start + size])[:size]
 
 
 async def think(run: str, step: int, size: int, call_s: float = 0.0) -> str:

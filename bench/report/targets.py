@@ -51,7 +51,7 @@ from bench.scenarios import (
 )
 from bench.scenarios.concurrency import deploy_check, steady, waiting_runs
 from bench.scenarios.fleet import spread
-from bench.scenarios.frameworks import langgraph, one_file
+from bench.scenarios.frameworks import langgraph, one_file, typescript
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
@@ -445,6 +445,17 @@ CLAIMS: tuple[Claim, ...] = (
             ("time to the first result, times DBOS's", "of_dbos", 1, "x"),
             ("memory of all processes", "memory_mb", 150, "MB"),
         )
+    ],
+    *[
+        _value(
+            0,
+            f"TypeScript worker, {size}: runs per CPU second, times Python's",
+            (typescript.NAME, typescript.row("TypeScript", size), "of_python"),
+            1,
+            "x",
+            at_most=False,
+        )
+        for size in typescript.SIZES
     ],
     _ratio(0, CHAINS, "dbos", 3),
     _ratio(0, CHAINS, "celery", 3),

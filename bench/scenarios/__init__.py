@@ -36,7 +36,7 @@ from bench.scenarios import (
 from bench.scenarios.base import Scenario
 from bench.scenarios.concurrency import active_agents, deploy_check, starved, steady, waiting_runs
 from bench.scenarios.fleet import spread, workers
-from bench.scenarios.frameworks import langgraph, one_file
+from bench.scenarios.frameworks import langgraph, one_file, typescript
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
@@ -55,6 +55,7 @@ SCENARIOS: dict[str, Scenario] = {
         *agent_storage.SCENARIOS,
         langgraph.SCENARIO,
         one_file.SCENARIO,
+        typescript.SCENARIO,
         floor.SCENARIO,
         *load.SCENARIOS,
         end_to_end.SCENARIO,
