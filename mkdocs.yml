@@ -168,6 +168,7 @@ nav:
           - reference/cpu-profile.md
           - reference/benchmarks.md
           - reference/chaos.md
+          - reference/conformance.md
           - reference/pysyncobj-defects.md
   - Internals:
       - internals/decisions.md

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from chaos.commands import check, matrix, restore, run, selftest, sim
+from chaos.commands import check, conformance, matrix, restore, run, selftest, sim
 from coord.common.terminal.entry import (
     INTERRUPTED,
     USAGE,
@@ -46,7 +46,7 @@ def root(
     Exit codes: 0 valid, 1 invalid, 2 unknown, usage error or harness failure."""
 
 
-for command in (run, check, matrix, restore, sim, selftest):
+for command in (run, conformance, check, matrix, restore, sim, selftest):
     command.register(app)
 
 

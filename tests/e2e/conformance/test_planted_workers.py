@@ -1,0 +1,78 @@
+"""Every check of the conformance suite catches a planted bug, and describes it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+
+from chaos.conformance.checks import CHECKS
+from chaos.conformance.suite import Outcome, Status, open_trial, run_check
+from chaos.conformance.trial import Trial
+from chaos.conformance.worker import WorkerUnderTest
+from tests.support.conformance_bugs import BUGS, IN_THREADS, Bug
+from tests.support.grpc_stubs import NO_COMPILER, worker_environment
+
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER),
+]
+HANG_S = 20
+IN_CI = {
+    "a commit after a lost lease",
+    "an effect runs twice",
+    "a step is not replayed",
+    "a write is retried with a new sequence",
+    "a replay skips an approval",
+}
+
+
+@pytest.fixture(scope="module")
+def stubs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("stubs")
+    worker_environment(folder)
+    return folder
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Trial]:
+    async with open_trial("false", tmp_path_factory.mktemp("cluster"), 60) as trial:
+        yield trial
+
+
+async def outcome_with(bug: Bug, shared: Trial, folder: Path, stubs: Path) -> Outcome:
+    command = bug.plant(folder, stubs)
+    worker = WorkerUnderTest(command, shared.cluster, shared.client, shared.ledger.address)
+    trial = replace(shared, worker=worker, timeout_s=HANG_S if bug.hangs else shared.timeout_s)
+    try:
+        return await run_check(trial, next(one for one in CHECKS if one.name == bug.check))
+    finally:
+        await worker.kill()
+
+
+@pytest.mark.parametrize(
+    "bug",
+    [
+        pytest.param(
+            bug, id=bug.name, marks=pytest.mark.slow if bug.name in IN_CI else pytest.mark.long
+        )
+        for bug in BUGS
+    ],
+)
+async def test_a_bug_is_caught(bug: Bug, shared: Trial, tmp_path: Path, stubs: Path) -> None:
+    outcome = await outcome_with(bug, shared, tmp_path, stubs)
+    assert outcome.status is Status.FAILED, outcome
+    assert bug.matches(outcome.expected, outcome.happened), outcome
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("check", ["parallel-tasks", "claimed-again"])
+async def test_threads_alone_are_no_bug(
+    check: str, shared: Trial, tmp_path: Path, stubs: Path
+) -> None:
+    outcome = await outcome_with(Bug("none", check, "", IN_THREADS), shared, tmp_path, stubs)
+    assert outcome.status is Status.PASSED, outcome

@@ -1,0 +1,116 @@
+"""`chaos conformance` as a user runs it, on the two SDKs and on the worker of the gRPC guide."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaos.conformance.checks import CHECKS, PARTS
+from tests.support.conformance_bugs import BUGS, PYTHON, SDK_OPTIONS, Bug
+from tests.support.grpc_stubs import NO_COMPILER, ROOT, worker_environment
+from tests.support.nodejs import needs_node
+from tests.support.typescript import SDK, needs_typescript
+
+pytestmark = pytest.mark.integration
+needs_stubs = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
+
+PLAIN_PARTS = {
+    *("tasks", "leases", "failover", "blocking"),
+    *("cancellation", "draining", "steps", "effects"),
+}
+# The checks that wait for a lease or a deadline to expire take half of the suite's time.
+QUICK = {check.name for check in CHECKS if not check.short_lease}
+WAITING = {check.name for check in CHECKS if check.short_lease}
+
+
+def conformance(tmp_path: Path, worker: str, *options: str) -> subprocess.CompletedProcess[str]:
+    (tmp_path / "tmp").mkdir()
+    return subprocess.run(
+        [sys.executable, "-m", "chaos", "conformance", "--worker", worker, *options],
+        env={**os.environ, "TMPDIR": str(tmp_path / "tmp")},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        timeout=230,
+        check=False,
+    )
+
+
+def plain_worker(tmp_path: Path, bug: Bug | None = None) -> str:
+    (stubs := tmp_path / "stubs").mkdir()
+    worker_environment(stubs)
+    return (bug or Bug("none", "", "")).plant(tmp_path, stubs)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param(QUICK, id="quick", marks=pytest.mark.slow),
+        pytest.param(WAITING, id="waiting", marks=pytest.mark.long),
+    ],
+)
+@pytest.mark.parametrize(
+    "sdk",
+    [
+        "python",
+        pytest.param("typescript", marks=needs_typescript),
+        pytest.param("plain", marks=needs_stubs),
+    ],
+)
+def test_a_worker_passes_the_parts_that_it_claims(
+    tmp_path: Path, sdk: str, names: set[str]
+) -> None:
+    parts = PLAIN_PARTS if sdk == "plain" else set(PARTS)
+    if sdk == "python":
+        worker = f"{PYTHON} -m agentnode run chaos.handlers.conformance:agent {SDK_OPTIONS}"
+    elif sdk == "typescript":
+        worker = shlex.join([needs_node(), str(SDK / "examples/conformance.ts")])
+    else:
+        worker = plain_worker(tmp_path)
+    done = conformance(tmp_path, worker, "--only", ",".join(names), "-o", "json")
+    assert done.returncode == 0, done.stdout + done.stderr
+    found = json.loads(done.stdout)
+    assert (found["valid"], found["logs"]) == (True, None)
+    assert {one["name"]: one["status"] for one in found["checks"]} == {
+        check.name: "passed" if check.part in parts and check.name in names else "not run"
+        for check in CHECKS
+    }
+    assert os.listdir(tmp_path / "tmp") == []
+
+
+@pytest.mark.long
+@needs_stubs
+def test_a_failure_names_its_rule_and_later_checks_still_run(tmp_path: Path) -> None:
+    bug = next(one for one in BUGS if one.name == "a commit after a lost lease")
+    done = conformance(tmp_path, plain_worker(tmp_path, bug), "--only", "stale-result,steps,sleep")
+    lines = [" ".join(line.split()) for line in done.stdout.splitlines()]
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert lines[0] == "leases/stale-result FAILED"
+    assert lines[1].endswith("to stay with its new holder")
+    assert lines[2] == "happened: the former holder has made it completed"
+    assert lines[3].endswith("See docs/reference/worker-contract.md#leases")
+    assert "sleeps/sleep not run: the worker does not claim this part" in lines
+    assert lines[-2] == f"INVALID: 3 passed, 1 failed, {len(CHECKS) - 4} not run"
+    assert (Path(lines[-1].split()[-1]) / "worker-1.log").exists()
+
+
+@pytest.mark.long
+@needs_stubs
+def test_a_run_without_a_claimed_check_is_not_valid(tmp_path: Path) -> None:
+    done = conformance(tmp_path, plain_worker(tmp_path), "--only", "approvals")
+    assert done.returncode == 2
+    assert done.stdout.splitlines()[-1] == f"unknown: {len(CHECKS)} not run"
+
+
+@pytest.mark.long
+def test_a_worker_that_exits_is_reported_with_its_output(tmp_path: Path) -> None:
+    done = conformance(tmp_path, "echo no such module; exit 3")
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "the worker exited with status 3: no such module" in done.stderr
+    assert os.listdir(tmp_path / "tmp") == []
