@@ -28,6 +28,7 @@ BY_TEST = (
     "tests/unit/storage/values/test_segment_faults.py::*",
     "tests/combination/test_coverage.py::*",
     "tests/combination/test_planted_bugs.py::*",
+    "tests/planted/test_mistakes.py::*",
     "tests/adapters/support_desk/test_load_test.py::test_a_planted_bug_fails_the_run",
     # More seeds and variants of one check
     "tests/property/test_core_model.py::*",
@@ -82,6 +83,7 @@ ON_REQUEST = (
     "tests/e2e/test_kill_rounds.py::*",
     "tests/e2e/test_tour.py::test_the_readme_starts_a_cluster_*",
     "tests/integration/test_agentnode_keeper.py::test_24_handlers_*",
+    "tests/integration/test_examples_under_faults.py::*",
     "tests/integration/test_lock_waiters.py::*",
     "tests/integration/test_lost_worker.py::test_only_poison_*",
     "tests/integration/test_metrics.py::*",
