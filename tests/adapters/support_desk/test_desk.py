@@ -14,7 +14,7 @@ import httpx2
 
 from coord.client import Budget, TaskApproval
 from coord.integrations.usage import metered
-from coord.testing import LocalCluster, crash_everywhere
+from coord.testing import LocalCluster, crash_everywhere, explore
 from examples.support import desk, model, scripted_model, shop
 from examples.support.desk import Chat, refund, support
 from examples.support.load_test import until
@@ -162,3 +162,17 @@ async def test_a_refund_happens_once_wherever_a_worker_crashes() -> None:
         assert await shop.payments(cluster.client) == [20]
 
     assert await crash_everywhere(scenario) > 20
+
+
+@pytest.mark.parametrize("seconds", [1, pytest.param(120, marks=pytest.mark.long)])
+async def test_two_customers_get_one_refund_under_any_faults(seconds: int) -> None:
+    async def scenario(cluster: LocalCluster) -> None:
+        cluster.work(desk.agent, workers=2)
+        answers = asyncio.gather(*(say(name, "Refund order 20!") for name in ("ada", "bob")))
+        while not (requests := await cluster.client.tasks.approvals()):
+            await cluster.advance(seconds=10)
+        await refund.handle(requests[0].task_id).decide("refund")
+        assert await answers == [LETTER, LETTER]
+        assert await shop.payments(cluster.client) == [20]
+
+    assert await explore(scenario, seconds=seconds)
