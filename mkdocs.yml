@@ -33,6 +33,7 @@ nav:
       - guides/chat-front-ends.md
       - guides/costs.md
       - guides/testing.md
+      - guides/testing-faults.md
       - guides/production.md
   - Guides:
       - Tasks:

@@ -38,7 +38,6 @@ class Bank:
     def setdefault(self, idempotency_key, amount):
         world.pay("order", amount, idempotency_key)
 charges = Bank()
-refunds = Bank()
 """
 _CHAT = """
 from pydantic import BaseModel
@@ -65,7 +64,13 @@ outbox = Outbox()
 async def send_mail(address: str) -> str:
     return world.mail(address)
 """,
-    "testing": _BANK,
+    "testing-faults": """
+class bank:
+    async def has_refunded(order):
+        return False
+    async def refund(order, idempotency_key=""):
+        world.pay(order, idempotency_key=idempotency_key)
+""",
     "topics": _BANK,
     "workflow-failures": "down = ()",
     "chat": _CHAT,
