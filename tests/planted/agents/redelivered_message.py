@@ -37,10 +37,9 @@ async def scenario(cluster, agent):
     cluster.work(agent, workers=2)
     polls = []
     for _ in range(3):
-        polls.append(await award_points.submit())
+        polls.append((await award_points.submit()).task_id)
         await cluster.advance(seconds=40)
-    for poll in polls:
-        await poll.result()
+    await cluster.client.tasks.wait(polls)  # one that is too slow to acknowledge ends as dead
     await cluster.advance(seconds=40)
-    await (await award_points.submit()).result()
+    await cluster.client.tasks.wait([(await award_points.submit()).task_id])
     assert loyalty.ledger == ["order-7"]
