@@ -12,10 +12,6 @@ import pytest
 from coord.testing import LocalCluster, explore
 
 NAMES = sorted(path.stem for path in Path(__file__).with_name("agents").glob("*.py"))
-MISSED = {
-    "lock_without_token": "no fault strikes while a handler sleeps outside a step",
-    "timeout_counts_as_approval": "no decision is delayed for hours",
-}
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("name", NAMES)]
 
@@ -38,8 +34,6 @@ async def test_the_mistake_is_found(name, seconds):
     module = load(name)
     async with LocalCluster() as cluster:
         await module.scenario(cluster, module.mistaken)  # an ordinary test misses it
-    if name in MISSED:
-        pytest.xfail(MISSED[name])
     with pytest.raises(AssertionError, match="Repeat it with"):
         await search(name, "mistaken", seconds=seconds)
 
