@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agentnode import TaskFailedError, WorkflowFailedError, micro
+from agentnode import TaskFailedError, WorkflowFailedError, hours, micro
 from coord.client import Budget, NodeState, TaskState
 from coord.testing import LocalCluster, explore
 from examples import (
@@ -134,7 +134,7 @@ async def an_order_is_booked_at_most_once(cluster: LocalCluster) -> None:
     booked.clear()
     cluster.work(orders.registry, queues=["orders"])
     submitted = await cluster.client.tasks.submit("orders", b'"order-7"')
-    (task,) = await cluster.client.tasks.wait([submitted.task_id])
+    (task,) = await cluster.client.tasks.wait([submitted.task_id], timeout_ms=hours(1))
     if task.state is TaskState.COMPLETED:
         assert booked == ["order-7"]
     else:

@@ -1,6 +1,6 @@
 """A consumer deduplicates within its task, but a message can be redelivered to another task."""
 
-from agentnode import Agent, Context, Result
+from agentnode import Agent, Context, Result, hours
 from tests.planted.services import Service
 
 mistaken, corrected = Agent(), Agent()
@@ -39,7 +39,8 @@ async def scenario(cluster, agent):
     for _ in range(3):
         polls.append((await award_points.submit()).task_id)
         await cluster.advance(seconds=40)
-    await cluster.client.tasks.wait(polls)  # one that is too slow to acknowledge ends as dead
+    # A poll that is too slow to acknowledge ends as dead.
+    await cluster.client.tasks.wait(polls, timeout_ms=hours(1))
     await cluster.advance(seconds=40)
-    await cluster.client.tasks.wait([(await award_points.submit()).task_id])
+    await cluster.client.tasks.wait([(await award_points.submit()).task_id], timeout_ms=hours(1))
     assert loyalty.ledger == ["order-7"]
