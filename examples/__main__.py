@@ -12,6 +12,7 @@ from coord.localcluster import LocalClusterError
 NAMES = (
     "evaluation",
     "handover",
+    "mixed",
     "on_dask",
     "placement",
     "planner",

@@ -21,6 +21,7 @@ _NEEDS_A_WORKFLOW = "it only runs as a node of a workflow"
 LEFT_OUT = {
     "tasks.announce": "its result names the attempt, which a crash changes",
     "children.research": "its child belongs to another program",
+    "planner.buy": "its children belong to another program",
     "planner.look_into": _NEEDS_A_WORKFLOW,
     "training.train": _NEEDS_A_WORKFLOW,
     "desk.bank_event": "it only signals another task",
