@@ -35,7 +35,6 @@ booked: list[str] = []
 def small_and_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(evaluation, "PROMPTS", evaluation.PROMPTS[:2])
     monkeypatch.setattr(recommender, "SHARDS", 2)
-    monkeypatch.setattr(training, "SHARDS", 2)
     monkeypatch.setattr(training, "data_of", cache(training.data_of))
     monkeypatch.setattr(orders, "time", SimpleNamespace(sleep=lambda seconds: None))
     monkeypatch.setattr(orders, "_book", lambda order: booked.append(order) or order)
@@ -145,10 +144,10 @@ async def an_order_is_booked_at_most_once(cluster: LocalCluster) -> None:
 async def all_agents_end_with_the_same_weights(cluster: LocalCluster) -> None:
     cluster.work(training.agent, workers=2, slots=1)
     report = await (await training.training.start(2)).result()
-    weights = [0.0] * 4
+    weights, shards = [0.0] * 4, range(training.SHARDS)
     for _ in range(2):
-        weights = training.average([training.descend(shard, weights) for shard in range(2)])
-    assert report.weights == [weights] * 2
+        weights = training.average([training.descend(shard, weights) for shard in shards])
+    assert report.weights == [weights] * len(shards)
 
 
 async def holds_are_confirmed_or_released(cluster: LocalCluster) -> None:
