@@ -95,7 +95,7 @@ new level. The level never goes down.
               the run history stores repeated text as chunks, and evicts by consumer;
               tasks own prefixes of keys and blobs, and record when their purged children last ran;
               sealed journals have opaque rows, and completed ones are sealed up to 512 entries;
-              nodes store values in segments
+              nodes store values in segments; tasks record the dialect of their journal
 
 Levels up to 9 are released, so their rules must not change.
 
