@@ -24,6 +24,7 @@ import * as pb from "./dist/protocol.js";
 const methods = Object.values(pb).filter((one) => one.path);
 console.log(JSON.stringify(methods, (_, value) => (value?.byNumber ? value.fields : value)));
 """
+SLOW_FILES = "features", "handover", "mistakes"
 TYPES = {
     "string": "STRING",
     "bytes": "BYTES MESSAGE",  # a message that the SDK does not decode
@@ -73,8 +74,7 @@ def test_the_lock_file_names_no_registry():
 
 
 @pytest.mark.parametrize(
-    "name",
-    ["replay", *[pytest.param(one, marks=pytest.mark.slow) for one in ("features", "handover")]],
+    "name", ["replay", *[pytest.param(one, marks=pytest.mark.slow) for one in SLOW_FILES]]
 )
 def test_the_tests_in_javascript_pass(address, name):
     report = run(NODE, "--test-reporter=tap", f"test/{name}.test.mjs", COORD_ENDPOINTS=address)

@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import { createInterface } from "node:readline";
 
 import {
+  ApprovalRejectedError,
   Client,
   type Context,
   PermanentError,
@@ -112,8 +113,13 @@ const listen = task({ name: "listen", queue }, async (ctx, timeoutMs: number) =>
 
 const review = task({ name: "review", queue }, async (ctx) => {
   const draft = await ctx.step("draft", () => report(ctx, "draft"));
-  const decision = await ctx.approval("review", draft);
-  return decision.approved ? report(ctx, "publish", draft) : `rejected by ${decision.by}`;
+  try {
+    await ctx.approval("review", draft);
+  } catch (error) {
+    if (error instanceof ApprovalRejectedError) return `rejected by ${error.by}`;
+    throw error;
+  }
+  return report(ctx, "publish", draft);
 });
 
 const parent = task({ name: "parent", queue }, async (ctx, child: string) => {

@@ -2,10 +2,11 @@
 
 import { randomBytes, randomUUID } from "node:crypto";
 import { checkSize, upload } from "./blobs.js";
-import { PermanentError, TaskFailedError, TimeoutError, hasReason } from "./errors.js";
+import { ApprovalRejectedError, PermanentError, TaskFailedError, TimeoutError, hasReason } from "./errors.js";
 import type { Execution } from "./execution.js";
 import { type Role, SEPARATOR, noteKey } from "./history.js";
 import * as pb from "./protocol.js";
+import { Receivers } from "./receivers.js";
 import { resultOf } from "./run.js";
 import { currentScope } from "./scope.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
@@ -25,11 +26,12 @@ export class Context {
   readonly fencingToken: bigint;
   readonly #execution: Execution;
   readonly #counts = new Map<string, number>();
-  readonly #awaited = new Map<string, { turn: unknown; count: number }>();
+  readonly #receivers: Receivers;
 
   /** @internal */
   constructor(execution: Execution) {
     this.#execution = execution;
+    this.#receivers = new Receivers(execution);
     ({ taskId: this.taskId, attempt: this.attempt, fencingToken: this.fencingToken } = execution.claim);
   }
 
@@ -38,10 +40,15 @@ export class Context {
     return this.#execution.abortSignal;
   }
 
-  /** Inside a step or an effect: a key that is the same whenever that call runs. */
+  /** Inside a step or an effect, before its first `await`: a key that is the same whenever that call runs. */
   get idempotencyKey(): string {
     const step = currentScope()?.step;
-    if (!step) throw new PermanentError("ctx.idempotencyKey is only available inside ctx.step and ctx.once");
+    // Later, a queue or a connection pool may be running this code in the scope of another step.
+    if (!step?.isStarting) {
+      throw new PermanentError(
+        "ctx.idempotencyKey is only available as the function of ctx.step or ctx.once starts: read it there, before any await or callback",
+      );
+    }
     step.hasReadKey = true;
     return `${this.taskId}-${digest([String(this.#execution.claim.submittedUnixMs), step.id], 32)}`;
   }
@@ -78,38 +85,28 @@ export class Context {
   }
 
   /** Returns the value of the next signal with this name. Throws `TimeoutError`. */
-  async waitFor<T = unknown>(signal: string, { timeoutMs }: { timeoutMs?: number } = {}): Promise<T> {
-    const key = this.#label("signal", signal);
-    if (signal.startsWith("$") || Buffer.byteLength(signal) > 256) {
-      throw new PermanentError("the name of a signal has at most 256 bytes, and does not begin with $");
-    }
-    const turn = currentScope();
-    const awaited = this.#awaited.get(signal) ?? { turn, count: 0 };
-    if (awaited.turn !== turn) {
-      const remedy = "Use timeoutMs instead of a race, or await the earlier promise again";
-      this.#execution.park({
-        reason: `an earlier wait for signal "${signal}" is still pending, and would consume it. ${remedy}`,
-      });
-    }
-    const ms = timeoutMs === undefined ? undefined : duration(timeoutMs, "timeoutMs");
-    this.#awaited.set(signal, awaited);
-    awaited.count++;
-    const value = await this.#wait({
-      key,
-      signal,
-      deadline: await this.#beginWait("decision", `signal ${key}`, key, ms),
+  waitFor<T = unknown>(signal: string, { timeoutMs }: { timeoutMs?: number } = {}): Promise<T> {
+    return this.#receivers.watch(signal, async (receiver) => {
+      const key = this.#label("signal", signal);
+      if (signal.startsWith("$") || Buffer.byteLength(signal) > 256) {
+        throw new PermanentError("the name of a signal has at most 256 bytes, and does not begin with $");
+      }
+      const ms = timeoutMs === undefined ? undefined : duration(timeoutMs, "timeoutMs");
+      this.#receivers.begin(receiver, `signal ${key}`);
+      const deadline = await this.#beginWait("decision", `signal ${key}`, key, ms);
+      const value = await this.#wait({ key, signal, deadline });
+      this.#receivers.end(receiver, value !== undefined);
+      if (!value) throw new TimeoutError(`signal "${signal}" did not arrive in time`);
+      return fromJson(value, `the value of signal "${signal}"`) as T;
     });
-    if (!--awaited.count) this.#awaited.delete(signal);
-    if (!value) throw new TimeoutError(`signal "${signal}" did not arrive in time`);
-    return fromJson(value, `the value of signal "${signal}"`) as T;
   }
 
-  /** Asks a person to approve some content, and returns the decision. Throws `TimeoutError`. */
+  /** Asks a person to approve some content, and returns who did. Throws `ApprovalRejectedError` or `TimeoutError`. */
   async approval(
     name: string,
     content: unknown,
     { timeoutMs, roles = [] }: { timeoutMs?: number; roles?: string[] } = {},
-  ): Promise<{ approved: boolean; by: string; reason: string }> {
+  ): Promise<{ by: string; reason: string }> {
     const { journal, services } = this.#execution;
     const label = this.#label("approval", name);
     const key = `approve ${label}`;
@@ -136,7 +133,8 @@ export class Context {
     const value = await this.#wait({ key: signal, signal, deadline: deadline || Infinity });
     if (!value) throw new TimeoutError(`approval "${name}" timed out before it was decided`);
     const { approved, by, reason } = JSON.parse(value.toString()) as { approved: boolean; by: string; reason: string };
-    return { approved, by, reason };
+    if (!approved) throw new ApprovalRejectedError(name, by, reason);
+    return { by, reason };
   }
 
   /** Runs a child task, once, and returns its result. Throws `TaskFailedError`. */
@@ -181,6 +179,7 @@ export class Context {
         `${kind} "${name}" is inside ${scope.step.id}, which a replay skips: move it into the handler`,
       );
     }
+    this.#receivers.noteCall();
     let label = name.replace(RESERVED, encodeURIComponent);
     if (label.length > MAX_LABEL) label = label.slice(0, MAX_LABEL - 16) + digest([label]);
     label = label.toWellFormed();

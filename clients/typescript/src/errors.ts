@@ -28,6 +28,19 @@ export class UnknownOutcomeError extends PermanentError {
   override name = "UnknownOutcomeError";
 }
 
+/** A person has rejected an approval. Unless the handler catches it, the task fails without further attempts. */
+export class ApprovalRejectedError extends PermanentError {
+  override name = "ApprovalRejectedError";
+
+  constructor(
+    approval: string,
+    readonly by: string,
+    readonly reason: string,
+  ) {
+    super(`approval "${approval}" was rejected${by && ` by ${by}`}${reason && `: ${reason}`}`);
+  }
+}
+
 /** The function of a step or effect threw. The first run and every replay get the same error. */
 export class StepError extends Error {
   override name = "StepError";

@@ -12,7 +12,7 @@ import { setMaxListeners } from "node:events";
 import { checkSize, upload } from "./blobs.js";
 import { PermanentError, UnknownOutcomeError, errorOf, failureOf, hasReason, isLeaseLost } from "./errors.js";
 import { DROPPED_KEY, type Difference, History, type Marks, type Outcome, PARKED_KEY } from "./history.js";
-import { type Recorded, type Role, SEPARATOR, isCommitment, noteKey } from "./history.js";
+import { type Recorded, type Role, SEPARATOR, isCommitment, likeness, noteKey } from "./history.js";
 import { Journal, type Writes } from "./journal.js";
 import type { Output } from "./output.js";
 import { type Claimed, JournalState } from "./protocol.js";
@@ -51,6 +51,7 @@ interface Call {
   /** The numbers of the turns in which it was made and in which its outcome was delivered. */
   calledIn: number;
   deliveredIn: number;
+  moment: object;
   outcome?: Outcome;
   error?: Error;
 }
@@ -58,6 +59,7 @@ interface Call {
 export class Execution implements Owner {
   turn: Scope | undefined;
   isOver = false;
+  requests = 0;
   readonly timers = new Set<NodeJS.Timeout>();
   readonly rejections = new Map<object, unknown>();
   readonly journal: Journal;
@@ -77,7 +79,7 @@ export class Execution implements Owner {
   #livePosition = LIVE;
   #isScheduled = false;
   #isFinishing = false;
-  #returned: { value: unknown } | { error: unknown; isOverdue?: boolean } | undefined;
+  #returned: { value: unknown; moment: object } | { error: unknown; isOverdue?: boolean } | undefined;
   #timer: NodeJS.Timeout | undefined;
   #controller: AbortController | undefined;
   #abortReason = "";
@@ -105,6 +107,13 @@ export class Execution implements Owner {
     return this.#controller.signal;
   }
 
+  /** Identifies the current turn or, outside turns, the current callback of the event loop. */
+  get moment(): object {
+    if (this.turn) return this.turn;
+    if (!this.#burst) process.nextTick(() => (this.#burst = undefined));
+    return (this.#burst ??= {});
+  }
+
   /** Whether an effect is running or its outcome is being recorded, which may outlast the lease. */
   get hasOpenEffect(): boolean {
     return this.journal.isBusy || this.#openEffects > 0;
@@ -114,7 +123,7 @@ export class Execution implements Owner {
     this.history = new History(await this.journal.load(this.claim));
     const invoke = async () => {
       try {
-        this.#returned = { value: await handler() };
+        this.#returned = { value: await handler(), moment: this.moment };
         for (const call of this.#unstarted)
           if (call.calledIn === this.#turns && call.marks.role === "step") this.#mustFinish.add(call);
       } catch (error) {
@@ -174,17 +183,17 @@ export class Execution implements Owner {
       const { id, role, args } = request;
       if (this.isOver || this.#isFinishing) return;
       if (this.#returned && role !== "internal") {
-        if ("value" in this.#returned)
-          this.services.log(`task ${this.claim.taskId} has returned, so ${id} does not run: await it`);
+        if ("value" in this.#returned) this.#refuse(id, this.#returned.moment);
         return;
       }
       const marks: Marks = role === "internal" ? { id, role } : this.#marksOf(id, role, args);
       const call: Call = {
         request,
         marks,
-        record: this.history.take(id),
+        record: this.history.take(marks),
         calledIn: this.#turns,
         deliveredIn: Infinity,
+        moment: this.moment,
         settle: (outcome) => {
           if ("failure" in outcome) reject((call.error = errorOf(outcome.failure)));
           else resolve("value" in outcome ? outcome.value : undefined);
@@ -201,19 +210,27 @@ export class Execution implements Owner {
     });
   }
 
+  /** Handles a call after the handler has returned. A branch that began in that same moment has lost no race. */
+  #refuse(id: string, returnedAt: object): void {
+    const cause = currentScope()?.cause;
+    if (this.#calls.some((call) => call.moment === returnedAt && call.marks.id === cause)) {
+      const remedy = "Await every branch, for example with Promise.all and map instead of forEach";
+      this.park({ reason: `the handler has returned without awaiting the branch that calls ${id}. ${remedy}` });
+    } else this.services.log(`task ${this.claim.taskId} has returned, so ${id} does not run: await it`);
+  }
+
   #marksOf(id: string, role: Role, args: string | undefined): Marks {
     const cause = currentScope()?.cause || undefined;
     const late = this.turn ? undefined : true;
     if (late) {
-      if (!this.#burst) process.nextTick(() => (this.#burst = undefined));
-      this.#burst ??= {};
+      const { moment } = this;
       // Only timing would decide which of two such calls gets which count.
-      const likeness = `${id.replace(/#\d+$/, "")} ${args ?? ""} ${cause ?? ""}`;
-      if ((this.#lateCalls.get(likeness) ?? this.#burst) !== this.#burst) {
+      const place = `${likeness({ id, role, args })} ${cause ?? ""}`;
+      if ((this.#lateCalls.get(place) ?? moment) !== moment) {
         const remedy = "Give each call its own name, or move what the branches await into steps";
         this.park({ reason: `${id} cannot be told from the same call in a concurrent branch. ${remedy}` });
       }
-      this.#lateCalls.set(likeness, this.#burst);
+      this.#lateCalls.set(place, moment);
     }
     return { id, role, args, cause, late, unordered: this.#lateCalls.size ? true : undefined };
   }
@@ -282,6 +299,7 @@ export class Execution implements Owner {
 
   #isIdle(): boolean {
     const isBusy = this.#running.size || this.#ready.length || this.#unstarted.length || this.journal.isBusy;
+    if (this.requests) return false;
     return !(isBusy || this.#isScheduled || this.#returned || this.#isFinishing || this.isOver || hasTimer(this));
   }
 
@@ -327,11 +345,13 @@ export class Execution implements Owner {
   }
 
   async #perform(call: Call, { id, key, role, perform }: Extract<Request, { key: string }>): Promise<void> {
-    const step = { id, isRunning: true, hasReadKey: false };
+    const step = { id, isStarting: true, isRunning: true, hasReadKey: false };
     let outcome: Outcome;
     if (role === "effect") this.#openEffects++;
     try {
-      outcome = { value: checkSize(await within({ owner: this, cause: id, step }, perform), `the outcome of ${id}`) };
+      const pending = within({ owner: this, cause: id, step }, perform);
+      step.isStarting = false;
+      outcome = { value: checkSize(await pending, `the outcome of ${id}`) };
     } catch (error) {
       outcome = { failure: failureOf(error) };
     }

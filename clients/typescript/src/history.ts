@@ -78,6 +78,19 @@ export function isCommitment({ role, paid }: Marks): boolean {
   return role === "effect" || role === "child" || role === "decision" || paid === true;
 }
 
+/** Calls with the same likeness are *twins*: only their counts tell them apart. */
+export function likeness({ id, args }: Marks): string {
+  return `${id.replace(/#\d+$/, "")} ${args ?? ""}`;
+}
+
+function placeOf(call: Marks): string {
+  return `${likeness(call)} ${call.cause ?? ""}`;
+}
+
+function twinReason(call: Marks, twin: Marks, change: string): string {
+  return `${call.id} cannot be told from ${twin.id}, which has the same name and arguments, because ${change}. ${ROLL_BACK}`;
+}
+
 function parsed(entry: Entry): unknown {
   return JSON.parse(entry.outcome.toString());
 }
@@ -88,9 +101,14 @@ export class History {
   readonly #unreached = new Map<string, Recorded>();
   readonly #kept = new Set<string>();
   readonly #repeated = new Set<string>();
+  /** The first record that was reached, by likeness. */
+  readonly #twins = new Map<string, Recorded>();
+  /** The records that were reached after another cause than their own, by their own place. */
+  readonly #moved = new Map<string, Recorded>();
   readonly #entries: Entry[];
   #late: Recorded[];
   #latestObserved = 0;
+  #latestReached = 0;
 
   constructor(entries: Entry[]) {
     this.#entries = entries.filter((entry) => !entry.detail.startsWith('{"discarded":'));
@@ -99,10 +117,20 @@ export class History {
   }
 
   /** Returns the record of a call, which counts as reached from now on. */
-  take(id: string): Recorded | undefined {
-    const record = this.#unreached.get(id);
-    this.#unreached.delete(id);
+  take(call: Marks): Recorded | undefined {
+    const record = this.#unreached.get(call.id);
+    if (!record) return undefined;
+    this.#unreached.delete(call.id);
+    if (call.role === "internal") return record;
+    this.#latestReached = Math.max(this.#latestReached, record.number);
+    if (!this.#twins.has(likeness(record))) this.#twins.set(likeness(record), record);
+    if (call.cause !== record.cause) this.#moved.set(placeOf(record), record);
     return record;
+  }
+
+  /** Returns whether an operator has accepted a difference, given one item of its `keep`. */
+  isKept(item: string): boolean {
+    return this.#kept.has(item);
   }
 
   /** Returns the key for an outcome. It includes the token if an outcome under `key` was dropped. */
@@ -145,24 +173,53 @@ export class History {
         return { reason, from: skipped, keep: record.role === "decision" ? [] : [keep] };
       }
     }
+    if (!reason && call.cause !== record.cause) {
+      const place = placeOf(call);
+      const twin = this.#moved.get(place) ?? this.#find((one) => one.cause === call.cause && placeOf(one) === place);
+      if (twin) reason = twinReason(call, twin, "it has taken that call's place");
+    }
     return reason ? { reason, from: record, keep: record.role === "decision" ? [] : [keep] } : undefined;
   }
 
   /** Checks a call without a record, once the handler has observed all recorded outcomes. */
   checkNew(call: Marks): Difference | undefined {
-    if (!this.#unreached.size || call.role === "internal" || call.role === "sleep") return undefined;
+    if (!(this.#unreached.size || this.#moved.size) || call.role === "internal") return undefined;
+    if (call.role === "sleep") return this.#checkAdded(call);
     // A new step may stand for a renamed one, so it must not run if that one was paid for.
     const asEffect = call.id.replace("step", "effect");
     const skipped = this.#find((one) =>
       isCommitment(call) ? isCommitment(one) : one.paid === true || one.id === asEffect,
     );
-    return skipped && { reason: `${call.id} is new, and ${skipped.id} was skipped. ${ROLL_BACK}`, from: skipped };
+    if (skipped) return { reason: `${call.id} is new, and ${skipped.id} was skipped. ${ROLL_BACK}`, from: skipped };
+    return this.#checkAdded(call) ?? this.#checkRemoved();
+  }
+
+  /** A call that looks new may be the recorded one, whose outcome went to a twin that was inserted before it. */
+  #checkAdded(call: Marks): Difference | undefined {
+    if (this.#kept.has(`added ${call.id}`)) return undefined;
+    const isAhead = (one: Recorded) => one.role !== "internal" && one.number > this.#latestReached;
+    const first = this.#twins.get(likeness(call));
+    const twin = this.#moved.get(placeOf(call)) ?? (first && this.#find(isAhead) && first);
+    if (!twin) return undefined;
+    const keep = call.role === "decision" ? [] : [`added ${call.id}`];
+    return { reason: twinReason(call, twin, "one of them was added"), from: twin, keep };
+  }
+
+  /** If a twin was removed, the remaining ones may have received the outcomes of their predecessors. */
+  #checkRemoved(): Difference | undefined {
+    const left = [...this.#unreached.values()].filter(
+      (one) => one.role === "step" && !one.isOptional && this.#twins.has(likeness(one)),
+    );
+    const twin = left[0] && this.#twins.get(likeness(left[0]));
+    if (!left[0] || !twin) return undefined;
+    const keep = left.filter((one) => !one.paid).map((one) => one.id);
+    return { reason: twinReason(left[0], twin, "one of them was removed"), from: twin, keep };
   }
 
   /** Checks that the handler may return. */
   checkResult(): Difference | undefined {
     const skipped = this.#find((one) => one.role === "decision") ?? this.#find(isCommitment);
-    if (!skipped) return undefined;
+    if (!skipped) return this.#checkRemoved();
     const actions = [...this.#unreached.values()].filter(isCommitment).map((one) => one.id);
     const reason = `the handler ends, but ${skipped.id} was skipped. ${ROLL_BACK}`;
     return { reason, from: skipped, keep: skipped.role === "decision" ? [] : actions };

@@ -1,7 +1,15 @@
 export { Client } from "./client.js";
 export type { Context } from "./context.js";
 export type { ClientOptions } from "./credentials.js";
-export { CoordError, PermanentError, StepError, TaskFailedError, TimeoutError, UnknownOutcomeError } from "./errors.js";
+export {
+  ApprovalRejectedError,
+  CoordError,
+  PermanentError,
+  StepError,
+  TaskFailedError,
+  TimeoutError,
+  UnknownOutcomeError,
+} from "./errors.js";
 export type { OutputEvent } from "./follow.js";
 export type { Lock } from "./lock.js";
 export type { Run } from "./run.js";

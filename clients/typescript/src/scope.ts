@@ -13,6 +13,8 @@ export interface Owner {
   readonly abortSignal: AbortSignal;
   /** The timers that the handler has started outside its steps. */
   readonly timers: Set<NodeJS.Timeout>;
+  /** How many requests to the cluster the handler awaits outside its steps. */
+  requests: number;
   /** The rejections that the handler has not handled so far. */
   readonly rejections: Map<object, unknown>;
   /** Set once the handler can no longer affect the task. */
@@ -22,8 +24,8 @@ export interface Owner {
 export interface Scope {
   owner: Owner;
   cause: string;
-  /** Set inside the function of a step or effect. */
-  step?: { id: string; isRunning: boolean; hasReadKey: boolean };
+  /** Set inside the function of a step or effect. It is starting until its first `await`. */
+  step?: { id: string; isStarting: boolean; isRunning: boolean; hasReadKey: boolean };
 }
 
 const SCOPE = Symbol("coord.scope");
@@ -52,6 +54,14 @@ export function within<T>(scope: Scope | undefined, action: () => T): T {
   const resource = new AsyncResource("coord");
   (resource as Tagged)[SCOPE] = scope;
   return resource.runInAsyncScope(action);
+}
+
+/** Keeps the calling handler from being suspended during a request, whose reply could not resume it. */
+export function staysAwake<T>(request: Promise<T>): Promise<T> {
+  const scope = currentScope();
+  if (!scope || scope.step) return request;
+  scope.owner.requests++;
+  return request.finally(() => scope.owner.requests--);
 }
 
 /** Returns whether a handler waits for a timer of its own, which a suspension would lose. */

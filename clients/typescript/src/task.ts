@@ -56,7 +56,8 @@ export function specOf({ concurrencyKey, ...options }: TaskOptions): Init<typeof
 }
 
 export function submission<In>(definition: Task<In>, input: In, given: TaskOptions) {
-  const options = { ...definition.options, ...given };
+  const overrides = Object.entries(given as Record<string, unknown>).filter(([, value]) => value !== undefined);
+  const options: TaskOptions = { ...definition.options, ...Object.fromEntries(overrides) };
   const what = `the input of task "${definition.name}"`;
   const payload = checkSize(toJson(input, what), what);
   return { ...specOf(options), queue: queueOf(options), type: definition.name, payload };

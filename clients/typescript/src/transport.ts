@@ -5,7 +5,7 @@ import { Connection, learnRoots } from "./connection.js";
 import { type Access, fingerprintIn } from "./credentials.js";
 import { CoordError } from "./errors.js";
 import * as pb from "./protocol.js";
-import { within } from "./scope.js";
+import { staysAwake, within } from "./scope.js";
 import { type Decoded, type Init, type Message, decode, encode } from "./wire.js";
 
 const OTHER_NODE = ["UNREACHABLE", "NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "WRITES_BLOCKED"];
@@ -51,7 +51,7 @@ export class Transport {
     { waitMs = 0, timeoutMs = this.timeoutMs, metadata }: CallOptions = {},
   ): Promise<Decoded<R>> {
     // The timers of a request do not belong to the handler that makes it.
-    return within(undefined, async () => {
+    const reply = within(undefined, async () => {
       const data = encode(method.request, request);
       const deadline = performance.now() + waitMs + timeoutMs;
       let mayHaveApplied = false;
@@ -75,6 +75,7 @@ export class Transport {
         await sleep(pauseMs * (0.5 + Math.random() / 2));
       }
     });
+    return staysAwake(reply);
   }
 
   async connect(): Promise<Connection> {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { describe, it, mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client, PermanentError, TaskFailedError, TimeoutError, Worker, task } from "coord-sdk";
+import { ApprovalRejectedError, Client, PermanentError, TaskFailedError, TimeoutError, Worker, task } from "coord-sdk";
 import { fromJson } from "../dist/values.js";
 import { decode, encode, message } from "../dist/wire.js";
 import { aborted, client, crash, parked, result, script, scripted, start, until } from "./harness.mjs";
@@ -76,7 +76,9 @@ describe("waits", { concurrency: true }, () => {
   it("returns the decisions on approvals", async () => {
     const run = await start(async (ctx) => [
       await ctx.approval("ship", { order: 7 }),
-      await ctx.approval("ship", "again"),
+      await ctx
+        .approval("ship", "again")
+        .catch((error) => error instanceof ApprovalRejectedError && [error.by, error.reason]),
       await ctx.approval("other", null, { timeoutMs: 100 }).catch((error) => error.name),
     ]);
     const decisions = [true, false].map((approved) => ({ approved, by: "dana", reason: "because" }));
@@ -88,7 +90,7 @@ describe("waits", { concurrency: true }, () => {
         ),
       );
     }
-    assert.deepEqual(await run.result(), [...decisions, "TimeoutError"]);
+    assert.deepEqual(await run.result(), [{ by: "dana", reason: "because" }, ["dana", "because"], "TimeoutError"]);
   });
 
   it("starts each child once, and reports its failure", async () => {

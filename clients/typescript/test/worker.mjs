@@ -18,8 +18,8 @@ const handlers = {
       .catch(() => ctx.once("mail", () => "sent"));
     await ctx.sleep("pause", 1);
     const count = await ctx.call("count", task({ name: "count", queue: `${queue}-python` }), { words });
-    const { approved } = await ctx.approval("publish", { count });
-    return { count, approved, note: await ctx.waitFor("note") };
+    await ctx.approval("publish", { count });
+    return { count, approved: true, note: await ctx.waitFor("note") };
   },
   async priced(ctx) {
     const price = await ctx.step("price", (one) => one * 10, edition);
