@@ -66,9 +66,17 @@ async def test_a_run_with_a_python_child_reads_like_any_other(address, client, w
     assert await result(client, fork) == expected
 
 
-async def test_an_operator_resolves_parked_runs(address, client, workers):
+@pytest.mark.parametrize(
+    ("name", "reason", "results"),
+    [
+        ("priced", "step price has other arguments", [10, 20]),
+        ("shortened", "one of them was removed", [10, 20]),
+        ("extended", "one of them was added", [25, 30]),
+    ],
+)
+async def test_an_operator_resolves_parked_runs(address, client, workers, name, reason, results):
     old = workers.start(address)
-    kept, rerun = [await submit(client, workers, "priced") for _ in range(2)]
+    kept, rerun = [await submit(client, workers, name) for _ in range(2)]
     for task_id in kept, rerun:
         await reach(client, task_id, is_suspended)
     old.terminate()
@@ -77,11 +85,11 @@ async def test_an_operator_resolves_parked_runs(address, client, workers):
     for task_id in kept, rerun:
         await client.tasks.signal(task_id, "go")
         await reach(client, task_id, lambda task: task.parked)
-    assert "step price has other arguments" in (await client.tasks.explain(kept)).summary
+    assert reason in (await client.tasks.explain(kept)).summary
     await client.tasks.resolve(kept, keep=True)
     await client.tasks.resolve(rerun, rerun=True)
     await client.tasks.signal(rerun, "go")
-    assert [await result(client, kept), await result(client, rerun)] == [10, 20]
+    assert [await result(client, kept), await result(client, rerun)] == results
 
 
 async def test_failures_stay_with_their_runs(address, client, workers):

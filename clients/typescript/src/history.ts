@@ -196,7 +196,10 @@ export class History {
 
   /** A call that looks new may be the recorded one, whose outcome went to a twin that was inserted before it. */
   #checkAdded(call: Marks): Difference | undefined {
-    if (this.#kept.has(`added ${call.id}`)) return undefined;
+    if (this.#kept.has(`added ${call.id}`)) {
+      this.#latestReached = Infinity; // the operator's decision also covers the calls that follow
+      return undefined;
+    }
     const isAhead = (one: Recorded) => one.role !== "internal" && one.number > this.#latestReached;
     const first = this.#twins.get(likeness(call));
     const twin = this.#moved.get(placeOf(call)) ?? (first && this.#find(isAhead) && first);

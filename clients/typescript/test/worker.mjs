@@ -26,6 +26,18 @@ const handlers = {
     await ctx.waitFor("go");
     return price;
   },
+  async shortened(ctx) {
+    if (edition === 1) await ctx.step("load", () => 10);
+    const price = await ctx.step("load", () => 20);
+    await ctx.waitFor("go");
+    return price;
+  },
+  async extended(ctx) {
+    let sum = 0;
+    for (let round = 0; round < 2 * edition - 1; round++) sum += await ctx.step("load", () => 5 * edition);
+    await ctx.waitFor("go");
+    return sum;
+  },
   async parent(ctx) {
     return ctx.call("child", task({ name: "fragile", queue, maxAttempts: 1 }), null);
   },
