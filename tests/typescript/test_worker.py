@@ -119,6 +119,10 @@ async def test_an_interrupted_effect_is_not_repeated(address, client, workers):
     workers.start(address)
     with pytest.raises(TaskFailedError, match="UnknownOutcomeError: effect pay may have happened"):
         await result(client, task_id)
+    await client.tasks.retry(task_id)
+    with pytest.raises(TaskFailedError, match=r"began it and recorded no outcome\. Catch") as again:
+        await result(client, task_id)
+    assert "threw" not in str(again.value)
     assert workers.ledger() == ["step", "effect"]
 
 

@@ -9,6 +9,7 @@ import { Run } from "./run.js";
 import { Sessions } from "./session.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
 import { Transport } from "./transport.js";
+import { checkOptions } from "./values.js";
 import type { Init } from "./wire.js";
 
 interface WriteOptions {
@@ -37,7 +38,7 @@ export class Client {
     input: NoInfer<In>,
     options: TaskOptions & { idempotencyKey?: string } = {},
   ): Promise<Run<Out>> {
-    const spec = submission(task, input, options);
+    const spec = submission(task, input, options, ["idempotencyKey"]);
     spec.payload = await upload(this.#sessions, spec.payload, { queue: spec.queue });
     const { tasks } = await this.#sessions.write(pb.Submit, { tasks: [spec] });
     return this.run(tasks[0]?.taskId ?? "");
@@ -80,11 +81,9 @@ export class Client {
     this.#sessions.transport.close();
   }
 
-  async #change(
-    key: string,
-    operation: Init<typeof pb.RequestOp>,
-    { fence, ifRevision }: WriteOptions,
-  ): Promise<boolean> {
+  async #change(key: string, operation: Init<typeof pb.RequestOp>, options: WriteOptions): Promise<boolean> {
+    checkOptions(options, ["fence", "ifRevision"]);
+    const { fence, ifRevision } = options;
     const compare =
       ifRevision === undefined ? [] : [{ key: Buffer.from(key), target: pb.COMPARE_MOD, modRevision: ifRevision }];
     const txn = { compare, success: [operation] };

@@ -10,7 +10,7 @@ import { Receivers } from "./receivers.js";
 import { resultOf } from "./run.js";
 import { currentScope } from "./scope.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
-import { digest, duration, fromJson, fromOutcome, toJson, toOutcome } from "./values.js";
+import { checkOptions, digest, duration, fromJson, fromOutcome, toJson, toOutcome } from "./values.js";
 import type { Wait } from "./waits.js";
 import { EMPTY } from "./wire.js";
 
@@ -85,8 +85,10 @@ export class Context {
   }
 
   /** Returns the value of the next signal with this name. Throws `TimeoutError`. */
-  waitFor<T = unknown>(signal: string, { timeoutMs }: { timeoutMs?: number } = {}): Promise<T> {
+  waitFor<T = unknown>(signal: string, options: { timeoutMs?: number } = {}): Promise<T> {
     return this.#receivers.watch(signal, async (receiver) => {
+      checkOptions(options, ["timeoutMs"]);
+      const { timeoutMs } = options;
       const key = this.#label("signal", signal);
       if (signal.startsWith("$") || Buffer.byteLength(signal) > 256) {
         throw new PermanentError("the name of a signal has at most 256 bytes, and does not begin with $");
@@ -105,8 +107,10 @@ export class Context {
   async approval(
     name: string,
     content: unknown,
-    { timeoutMs, roles = [] }: { timeoutMs?: number; roles?: string[] } = {},
+    options: { timeoutMs?: number; roles?: string[] } = {},
   ): Promise<{ by: string; reason: string }> {
+    checkOptions(options, ["timeoutMs", "roles"]);
+    const { timeoutMs, roles = [] } = options;
     const { journal, services } = this.#execution;
     const label = this.#label("approval", name);
     const key = `approve ${label}`;

@@ -164,7 +164,8 @@ export class Execution implements Owner {
       key: PARKED_KEY + String(this.claim.fencingToken),
       outcome: toJson(this.history.noteFor(difference), ""),
     };
-    within(undefined, () => this.journal.write([item], () => this.end({ type: "park", reason: difference.reason })));
+    const reason = difference.reason + (difference.keep?.length ? "" : ". Resolving it with --keep has no effect");
+    within(undefined, () => this.journal.write([item], () => this.end({ type: "park", reason })));
   }
 
   /** Keeps the task from ending before an action that the handler may not await. */
@@ -334,7 +335,10 @@ export class Execution implements Owner {
     if (effect?.value) this.#record(call, request.key, { value: effect.value }, undefined);
     else if (effect) {
       const what = effect.error ? `threw ${effect.error}` : "recorded no outcome";
-      const error = new UnknownOutcomeError(`${request.id} may have happened: an earlier attempt began it and ${what}`);
+      const remedy = "Catch UnknownOutcomeError in the handler and check the outside system: a retry alone fails again";
+      const error = new UnknownOutcomeError(
+        `${request.id} may have happened: an earlier attempt began it and ${what}. ${remedy}`,
+      );
       this.#record(call, request.key, { failure: failureOf(error) }, undefined);
     } else {
       this.journal.write([{ state: BEGUN, key: request.key, marks: JSON.stringify(call.marks) }], () => {

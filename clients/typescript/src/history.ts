@@ -282,7 +282,8 @@ export class History {
       else if (key.includes(`${SEPARATOR}failed;`)) {
         const failure = parsed(entry) as Failure;
         record.outcome = { failure };
-        if (record.effect) record.effect.error ??= `${failure.types[0]}: ${failure.message}`;
+        const hasThrown = failure.types[0] !== "UnknownOutcomeError";
+        if (record.effect && hasThrown) record.effect.error ??= `${failure.types[0]}: ${failure.message}`;
       } else if (!record.effect) record.outcome = { value };
       else if (record.effect.value) record.outcome = { value: record.effect.value };
     }

@@ -36,7 +36,8 @@ export class Receivers {
       return Promise.prototype.then.call(promise, onValue, onError) as Promise<never>;
     };
     // `await` bypasses the `then` of a promise whose constructor is Promise.
-    return Object.defineProperties(promise, { then: { value: then }, constructor: { value: undefined } });
+    void Object.defineProperty(promise, "constructor", { value: undefined });
+    return Object.defineProperty(promise, "then", { value: then });
   }
 
   begin(receiver: Receiver, id: string): void {

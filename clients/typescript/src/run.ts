@@ -7,7 +7,7 @@ import { type OutputEvent, follow } from "./follow.js";
 import * as pb from "./protocol.js";
 import type { Sessions } from "./session.js";
 import type { Transport } from "./transport.js";
-import { duration, fromJson, toJson } from "./values.js";
+import { checkOptions, duration, fromJson, toJson } from "./values.js";
 
 const POLL_MS = 10_000;
 
@@ -43,7 +43,9 @@ export class Run<Out = unknown> {
   }
 
   /** Sends a signal, which is kept until the task waits for it. A repeated `id` is ignored. */
-  async signal(name: string, value?: unknown, { id = randomUUID() }: { id?: string } = {}): Promise<void> {
+  async signal(name: string, value?: unknown, options: { id?: string } = {}): Promise<void> {
+    checkOptions(options, ["id"]);
+    const { id = randomUUID() } = options;
     const request = { taskId: this.id, name, value: toJson(value, `the value of signal "${name}"`), signalId: id };
     await this.#sessions.write(pb.Signal, request);
   }

@@ -3,7 +3,7 @@
 import { checkSize } from "./blobs.js";
 import type { Context } from "./context.js";
 import type * as pb from "./protocol.js";
-import { toJson } from "./values.js";
+import { checkOptions, toJson } from "./values.js";
 import type { Init } from "./wire.js";
 
 /** Options that are not set have the defaults of the cluster. */
@@ -25,6 +25,20 @@ export interface TaskOptions {
   concurrencyKey?: string;
 }
 
+const TASK_OPTIONS: readonly (keyof TaskOptions)[] = [
+  "queue",
+  "priority",
+  "delayMs",
+  "maxAttempts",
+  "backoffInitialMs",
+  "backoffMaxMs",
+  "attemptTimeoutMs",
+  "totalTimeoutMs",
+  "retentionMs",
+  "labels",
+  "concurrencyKey",
+];
+
 export interface Task<In = never, Out = unknown> {
   readonly name: string;
   readonly options: TaskOptions & { description?: string };
@@ -43,6 +57,7 @@ export function task<In = void, Out = unknown>(
   handler?: (ctx: Context, input: In) => Out | Promise<Out>,
 ): Task<In, Out> {
   const { name, parse, ...options } = definition;
+  checkOptions(options, [...TASK_OPTIONS, "description"]);
   if (!name) throw new TypeError("a task needs a name");
   return { name, options, parse, ...(handler && { handler }) };
 }
@@ -55,7 +70,8 @@ export function specOf({ concurrencyKey, ...options }: TaskOptions): Init<typeof
   return { ...options, needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1 } : undefined };
 }
 
-export function submission<In>(definition: Task<In>, input: In, given: TaskOptions) {
+export function submission<In>(definition: Task<In>, input: In, given: TaskOptions, known: string[] = []) {
+  checkOptions(given, [...TASK_OPTIONS, ...known]);
   const overrides = Object.entries(given as Record<string, unknown>).filter(([, value]) => value !== undefined);
   const options: TaskOptions = { ...definition.options, ...Object.fromEntries(overrides) };
   const what = `the input of task "${definition.name}"`;

@@ -77,6 +77,12 @@ export function digest(parts: (string | Buffer)[], characters = 16): string {
   return hash.digest("hex").slice(0, characters);
 }
 
+/** Rejects unknown options, since a misspelled one could drop a fence, a role or an idempotency key. */
+export function checkOptions(options: object, known: readonly string[]): void {
+  const unknown = Object.keys(options).find((name) => !known.includes(name));
+  if (unknown !== undefined) throw new TypeError(`unknown option "${unknown}": use one of ${known.join(", ")}`);
+}
+
 /** Returns a duration in whole milliseconds. */
 export function duration(ms: number, what: string): number {
   if (!Number.isFinite(ms)) throw new TypeError(`${what} must be a finite number of milliseconds, but is ${ms}`);

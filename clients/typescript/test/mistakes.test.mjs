@@ -170,6 +170,15 @@ describe("handlers", { concurrency: true }, () => {
     assert.equal(await result((ctx) => Promise.race([ctx.waitFor("cancel"), locking()])), "locked");
   });
 
+  it("rejects misspelled options", async () => {
+    await assert.rejects(start(nothing, { idempotency_key: "a" }), /unknown option "idempotency_key"/);
+    await assert.rejects(client.put("key", "value", { lock: {} }), /unknown option "lock"/);
+    await assert.rejects(client.run("t1").signal("m", 1, { signalId: "a" }), /unknown option "signalId"/);
+    for (const handler of [(ctx) => ctx.approval("a", 1, { role: "cfo" }), (ctx) => ctx.waitFor("m", { timeout: 1 })]) {
+      await assert.rejects(result(handler, { maxAttempts: 1 }), /unknown option/);
+    }
+  });
+
   it("keeps the task's option if a submission leaves it undefined", async () => {
     assert.equal(await result(() => "served", { queue: undefined }), "served");
   });

@@ -236,6 +236,7 @@ describe("replay", { concurrency: true }, () => {
         crash(n);
       });
       assert.ok((await parked(run)).includes(reason), logs.join("\n"));
+      if (reason.startsWith("approval")) assert.match(await parked(run), /--keep has no effect/);
       await assert.rejects(run.result({ timeoutMs: 100 }), { name: "TimeoutError" });
       assert.deepEqual([continued, forbidden.mock.callCount()], [false, 0]);
     });
