@@ -297,10 +297,7 @@ async def _run_deployed(
             return await _until_interrupted(run_, signals)
         finally:
             if run_.left_behind:
-                complain(
-                    f"the test's data is still in the cluster: {run_.left_behind}; delete it with "
-                    f"`coord erase --namespace {namespace} --all`"
-                )
+                complain(targets.left_behind(options.cluster, namespace, run_.left_behind))
 
 
 async def _until_interrupted(run_: Run, signals: list[signal.Signals]) -> RunRecord:

@@ -4,6 +4,7 @@ module has the options that belong to each, and what the user is told before the
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from collections.abc import Collection, Mapping
 
@@ -103,6 +104,15 @@ def confirm(options: RunOptions, status: ClusterStatus, namespace: str, *, yes: 
         fail("testing a deployed cluster needs confirmation, but there is no terminal; pass --yes")
     if not typer.confirm("Start the test?", err=True):
         fail("cancelled; nothing was written to the cluster")
+
+
+def left_behind(endpoints: str, namespace: str, reason: str) -> str:
+    """Return the message for a cleanup that has failed."""
+    command = ["coord", "--endpoints", endpoints, "erase", "--namespace", namespace, "--all"]
+    return (
+        f"the test's data is still in the cluster: {reason}; delete it with "
+        f"`{shlex.join(command)}`, which also discards the earlier versions of all other keys"
+    )
 
 
 def _flag(name: str) -> str:

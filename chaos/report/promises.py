@@ -43,11 +43,13 @@ USER_CHECKS: Final = {
     "load command": "The --load command exits with 0.",
     "run completed": "The run is not interrupted.",
     "tasks ran": "The workers complete at least one task.",
-    "faults hit work": "At least one fault happens while a task is unfinished.",
+    "faults hit work": "At least one fault happens while a task is unfinished. If faults are "
+    "meant to take tasks from workers, at least one does.",
     "no worker exited": "No worker exits unless a fault kills it.",
     "no run parked": "In the end, no task is parked.",
     "no run dead": "No top-level task or workflow fails, and no message becomes a dead letter.",
     "no run stuck": "After the last fault, every run finishes and every message is acknowledged.",
+    "load succeeded": "Each workload has a successful call during the load.",
     "fault command": "Every run of --fault-command exits with 0.",
 }
 NO_MAJORITY: Final = (

@@ -10,17 +10,24 @@ from collections.abc import Sequence
 
 from chaos.checkers.result import MAX_ANOMALIES, CheckResult
 from chaos.histories.verdicts import Verdict
+from chaos.nemeses.agents import AgentKill
 from chaos.run.application import ApplicationRecord, CommandResult
 from chaos.run.runner import RunRecord
+from chaos.run.schedule import OUTLAST_A_LEASE
 from chaos.run.survey import Activity
 from chaos.testbed.commands import with_last_line
 
 PROGRESS_WITHIN_NS = 5_000_000_000
+NOT_STARTED = (126, 127)  # the shell's exit codes for a command that it cannot run or find
 NO_TASK = (
     "no task completed: check that --load submits to a queue that the workers serve, and that both "
     "use COORD_ENDPOINTS and the default namespace"
 )
 NO_FAULT = "no fault began while a task was unfinished: make --load or --duration last longer"
+NO_LEASE_LOST = (
+    "no fault took a task from a worker, so no recovery was tested: keep all workers busy with "
+    "--load, and if their leases are longer than the default, raise --hold"
+)
 
 
 def application_checks(record: RunRecord, found: ApplicationRecord) -> dict[str, CheckResult]:
@@ -39,8 +46,11 @@ def application_checks(record: RunRecord, found: ApplicationRecord) -> dict[str,
     checks["tasks ran"] = _result("unknown", lines, completed=last.completed)
     if record.options.specs:
         hits = _faults_during_work(record, found.activity)
+        lines = [] if hits else [NO_FAULT]
+        if hits and not last.lost_leases and _should_cost_a_lease(record):
+            lines = [NO_LEASE_LOST]
         checks["faults hit work"] = _result(
-            "unknown", [] if hits else [NO_FAULT], faults=hits, lost_leases=last.lost_leases
+            "unknown", lines, faults=hits, lost_leases=last.lost_leases
         )
     exits = [
         with_last_line(f"{one.name} exited by itself with code {one.code}", one.last_lines)
@@ -57,7 +67,8 @@ def _command(
         return CheckResult(True)
     if result.exit_code is not None:
         line = f"{option} exited with code {result.exit_code}"
-        return _result(on_error, [with_last_line(line, result.last_lines)])
+        verdict = "unknown" if result.exit_code in NOT_STARTED else on_error
+        return _result(verdict, [with_last_line(line, result.last_lines)])
     why = "was interrupted" if record.interrupted else f"did not exit within {limit}"
     return _result("unknown", [with_last_line(f"{option} {why}", result.last_lines)])
 
@@ -73,6 +84,13 @@ def _faults_during_work(record: RunRecord, activity: Sequence[Activity]) -> int:
         any(start <= fault.end_ns and fault.start_ns <= end for start, end in busy)
         for fault in record.faults
     )
+
+
+def _should_cost_a_lease(record: RunRecord) -> bool:
+    """Return whether the faults were meant to move tasks. `--hold` may be shorter than a lease on
+    purpose, to check that a worker survives a brief freeze or partition."""
+    meant = {AgentKill.name, *(() if record.options.hold_s else OUTLAST_A_LEASE)}
+    return any(name in meant for spec in record.options.specs for name, _ in spec.parts)
 
 
 def _leftovers(record: RunRecord, found: ApplicationRecord) -> dict[str, CheckResult]:

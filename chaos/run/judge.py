@@ -122,12 +122,28 @@ def _of_deployed(record: RunRecord, deployed: DeployedRecord) -> dict[str, Check
     the faults, so a cluster that stays unavailable yields no verdict."""
     write = _write_after_heal(record)
     promises = {
+        "load succeeded": _load_succeeded(record),
         "write after heal": replace(write, valid=write.valid or "unknown"),
         "no call hung": _in_time(record, _no_call_hung(record)),
     }
     if record.options.fault_command:
         promises["fault command"] = _fault_command(deployed.fault_command)
     return promises
+
+
+def _load_succeeded(record: RunRecord) -> CheckResult:
+    """Check that each workload got through during the load. The setup and the final reads alone
+    would satisfy some checkers, even if the cluster was unreachable in between."""
+    since_ns, until_ns = record.load_ns
+    served = {
+        one.workload for one in record.events if one.type == "ok" and since_ns <= one.t <= until_ns
+    }
+    lines = tuple(
+        f"no call of workload {name} succeeded during the load: leave more time between faults"
+        for name in record.options.workloads
+        if name not in served
+    )
+    return CheckResult("unknown" if lines else True, lines)
 
 
 def _fault_command(result: CommandResult | None) -> CheckResult:

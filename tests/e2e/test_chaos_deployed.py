@@ -79,7 +79,8 @@ async def test_it_asks_first_tests_that_cluster_and_leaves_only_other_data(tmp_p
         results = json.loads(printed)
         assert results["cluster"]["endpoints"] == cluster.endpoints
         assert set(results["workloads"]) == {"register", "locks", "tasks"}
-        assert set(results["promises"]) == {*("write after heal", "no call hung", "fault command")}
+        checks = {"load succeeded", "write after heal", "no call hung", "fault command"}
+        assert set(results["promises"]) == checks
         assert (out / "logs" / "fault-command.log").read_text().startswith("1\n")
         assert await contents(cluster, results["cluster"]["namespace"]) == [b"chaos-probe"]
         assert await contents(cluster) == [b"chaos-probe", "chaos"]

@@ -15,13 +15,14 @@ from agentnode.config import DEFAULT_LEASE_TTL_MS
 from chaos.cli import app
 from chaos.commands import targets
 from chaos.commands.run import replay_line
+from chaos.histories.history import HistoryEvent
 from chaos.report.html import write_report
 from chaos.report.promises import PROMISES, USER_CHECKS
 from chaos.run.application import ApplicationOptions, ApplicationRecord, CommandResult
 from chaos.run.faults import Fault
 from chaos.run.judge import as_json, judge
 from chaos.run.probe import Probe
-from chaos.run.runner import RunOptions, RunRecord
+from chaos.run.runner import DeployedRecord, RunOptions, RunRecord
 from chaos.run.schedule import parse_specs, plan
 from chaos.run.settle import CheckedAfter
 from chaos.run.survey import Activity, Leftovers
@@ -30,6 +31,7 @@ from chaos.testbed.workers import WorkerExit
 S = 1_000_000_000
 WORKER = "node 'w.js' <in \x1b[2J"
 WORK = [Activity(n * S, 1, int(n < 4), min(n, 4), 1) for n in range(20)]
+NO_LOSS = [Activity(n * S, 1, int(n < 4), min(n, 4), 0) for n in range(20)]
 
 
 @pytest.fixture
@@ -67,11 +69,13 @@ def record(tmp_path: Path) -> RunRecord:
     [
         ({}, {}),
         ({"check": CommandResult("check", 1, ())}, {"check command": False}),
+        ({"check": CommandResult("chekc", 127, ())}, {"check command": "unknown"}),
         ({"check": CommandResult("check", None, ())}, {"check command": "unknown"}),
         ({"load": CommandResult("load", 1, ())}, {"load command": "unknown"}),
         ({"exits": [WorkerExit("worker-1", 0, ())]}, {"no worker exited": False}),
         ({"activity": []}, {"tasks ran": "unknown", "faults hit work": "unknown"}),
         ({"activity": WORK[5:]}, {"faults hit work": "unknown"}),
+        ({"activity": NO_LOSS}, {"faults hit work": "unknown"}),
         ({"leftovers": None}, {"no run stuck": "unknown"}),
         ({"leftovers": Leftovers(parked=["t1"])}, {"no run parked": False}),
         ({"leftovers": Leftovers(dead=["t1"])}, {"no run dead": False}),
@@ -91,6 +95,36 @@ def test_verdicts(record: RunRecord, changes: dict[str, Any], expected: dict[str
     assert all(one.anomalies for one in found.values())
     assert (judgement.valid is True) is (not expected)
     assert judgement.promises.keys() <= (PROMISES | USER_CHECKS).keys()
+
+
+@pytest.mark.parametrize(("hold_s", "verdict"), [(None, "unknown"), ((1, 1), True)])
+def test_only_a_short_freeze_may_cost_no_lease(
+    record: RunRecord, hold_s: tuple[float, float] | None, verdict: object
+) -> None:
+    assert record.application is not None
+    record.application.activity = NO_LOSS
+    options = replace(record.options, specs=tuple(parse_specs("agent-zombie")), hold_s=hold_s)
+    assert judge(replace(record, options=options)).valid == verdict
+
+
+@pytest.mark.parametrize(("at_s", "verdict"), [(5, True), (11, "unknown")])
+def test_a_deployed_cluster_must_answer_during_the_load(
+    record: RunRecord, at_s: int, verdict: object
+) -> None:
+    record.events = [
+        HistoryEvent(0, 0, "invoke", "read", "k", None, at_s * S, "register"),
+        HistoryEvent(1, 0, "ok", "read", "k", None, at_s * S + 1, "register"),
+    ]
+    options = replace(record.options, workloads=("register",), application=None)
+    deployed = DeployedRecord("prod", "chaos-1")
+    judgement = judge(replace(record, options=options, application=None, deployed=deployed))
+    assert (judgement.workloads["register"].valid, judgement.valid) == (True, verdict)
+
+
+def test_the_advice_after_a_failed_cleanup_names_the_cluster_and_its_cost() -> None:
+    advice = targets.left_behind("db1:7400", "chaos-1", "no leader")
+    assert "`coord --endpoints db1:7400 erase --namespace chaos-1 --all`" in advice
+    assert "earlier versions of all other keys" in advice
 
 
 def test_an_interrupted_run_is_not_valid(record: RunRecord) -> None:
