@@ -21,7 +21,7 @@ def time_machine_module() -> Any:
     except ImportError as error:
         raise ImportError(
             "explore needs the package time-machine to move the date: run `pip install"
-            " 'time-machine>=2.13'`, or pass without=[\"date\"]"
+            " 'time-machine>=3'`, or pass without=[\"date\"]"
         ) from error
     return time_machine
 

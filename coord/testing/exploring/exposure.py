@@ -51,6 +51,7 @@ _PLAIN_WORDS: Final = (
     (re.compile(r"the wait '\$approval:[^']*'"), "the wait for an approval"),
     (re.compile(r"the wait '(?:\$task:|child )(t\d+)[^']*'"), r"the wait for child \1"),
     (re.compile(r"the wait '\$[^']*'"), "a wait"),
+    (re.compile("the waits$"), "that the task is suspended"),
     (re.compile("cluster recorded"), "cluster records"),
 )
 

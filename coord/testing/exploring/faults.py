@@ -53,8 +53,8 @@ REORDER: Final[Forms] = (Form(Kind.REORDER),)
 # Together, the short outages of one schedule stay below the 10 s for which a client retries.
 DELAY: Final[Forms] = (Form(Kind.DELAY, 3),)
 LONG_DELAY: Final[Forms] = (Form(Kind.DELAY, 40),)
-# A signal or decision waits until a timeout has woken a handler, or for 8 days.
-PAST_TIMEOUT: Final = Form(Kind.DELAY, 8 * 86_400)
+# A signal or decision waits until a timeout has woken a handler, or for 31 days.
+PAST_TIMEOUT: Final = Form(Kind.DELAY, 31 * 86_400)
 OUTAGE: Final[Forms] = Form(Kind.LOST_REPLY, 2), Form(Kind.LEADER, 3)
 DEPLOY: Final[Forms] = Form(Kind.DEPLOY, DEPLOY_BY_KILL), Form(Kind.DEPLOY, DEPLOY_GRACEFULLY)
 

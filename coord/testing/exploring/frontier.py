@@ -15,7 +15,14 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from coord.testing.exploring.faults import WAKE_AFTER_SUCCESSOR, Fault, Form, Kind, Schedule
+from coord.testing.exploring.faults import (
+    PAST_TIMEOUT,
+    WAKE_AFTER_SUCCESSOR,
+    Fault,
+    Form,
+    Kind,
+    Schedule,
+)
 from coord.testing.exploring.trial import Trial
 
 _MOST_FAULTS: Final = 3
@@ -47,7 +54,9 @@ class Frontier:
         self._current: _Priority = (0, 0)
         rounds: Counter[tuple[str, Form]] = Counter()
         for action, fault in self._later_faults(baseline):
-            order = (fault.form.kind not in _COMMON) + self._random.random()
+            # A late answer goes first: no other fault reaches the code that follows a timeout.
+            rank = -1 if fault.form == PAST_TIMEOUT else int(fault.form.kind not in _COMMON)
+            order = rank + self._random.random()
             self._push((rounds[action, fault.form], order), (fault,))
             rounds[action, fault.form] += 1
         self._add_variants(baseline)

@@ -35,6 +35,7 @@ _UNSAFE: Final = frozenset(
     {"anyio", "arguments", "cached", "generated", "key", "object", "output", "recorded", "round"}
     | {"submit", "timeout", "tool"}
 )
+_UNTIL_TIMEOUT: Final = "there is a delay, until a timeout has expired,"
 _WHAT_HAPPENS: Final = {
     Kind.CRASH: "the worker crashes",
     Kind.FREEZE: "the worker freezes",
@@ -195,7 +196,7 @@ def _describe(
     form: Form, process: ExposedProcess | None, attempt: Attempt | None, moment: Moment
 ) -> str:
     how = " by killing the old workers" if form.size == DEPLOY_BY_KILL else " gracefully"
-    what = "a timeout expires" if form == PAST_TIMEOUT else _WHAT_HAPPENS[form.kind]
+    what = _UNTIL_TIMEOUT if form == PAST_TIMEOUT else _WHAT_HAPPENS[form.kind]
     text = f"{what.format(size=form.size, how=how)} {moment.text}"
     place = "" if moment.place is None else f" ({moment.place})"
     if attempt is None:

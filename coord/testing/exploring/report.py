@@ -18,20 +18,23 @@ from coord.testing.exploring.trial import Setup, Trial
 class Progress:
     """The real time and the schedules that a search has used."""
 
+    # freezegun replaces `perf_counter` in modules, but not here, so a frozen search still ends.
+    _now_s = staticmethod(time.perf_counter)
+
     def __init__(self, seconds: float) -> None:
         self.schedules = 0
         self._seconds = seconds
-        self._began_s = self._shown_s = time.perf_counter()
+        self._began_s = self._shown_s = self._now_s()
 
     @property
     def is_over(self) -> bool:
         """True once the time is used up."""
-        return time.perf_counter() - self._began_s >= self._seconds
+        return self._now_s() - self._began_s >= self._seconds
 
-    def show(self, stage: str, *, always: bool = False) -> None:
+    def show(self, stage: str) -> None:
         """Write a line, unless the last one is recent."""
-        now_s = time.perf_counter()
-        if always or now_s - self._shown_s >= PROGRESS_PERIOD_S:
+        now_s = self._now_s()
+        if now_s - self._shown_s >= PROGRESS_PERIOD_S:
             self._shown_s = now_s
             used = f"{now_s - self._began_s:.0f} of {self._seconds:g} s"
             with uncaptured():
@@ -73,26 +76,33 @@ def story(trial: Trial) -> str:
     return "\n".join([f"The scenario fails under {faults}:", *lines])
 
 
-def expression(setup: Setup, trial: Trial, deploy: object, names: Mapping[str, object]) -> str:
-    """Return the call that repeats a run. `names` are the variables of the caller of `explore`."""
-
-    def name_of(value: object, default: str) -> str:
-        known = [name for name, one in names.items() if one is value and name.isidentifier()]
-        modules = {name: one for name, one in names.items() if isinstance(one, ModuleType)}
-        known += [
-            f"{name}.{attribute}"
-            for name, module in modules.items()
-            for attribute, one in vars(module).items()
-            if one is value and name.isidentifier()
-        ]
-        return default if default in known or not known else known[0]
-
-    own_name = str(getattr(setup.scenario, "__name__", ""))
-    arguments = [name_of(setup.scenario, own_name if own_name.isidentifier() else "scenario")]
-    arguments.append(f'seed="{as_text(setup.seed, trial.schedule)}"')
-    if deploy is not None:
-        arguments.append(f"deploy={name_of(deploy, 'new_agent')}")
+def how_to_repeat(setup: Setup, trial: Trial, deploy: object, names: Mapping[str, object]) -> str:
+    """Return the call that repeats a run, or only its seed if an argument has no name, as a lambda
+    does. `names` are the variables of the caller of `explore`."""
+    seed = f'seed="{as_text(setup.seed, trial.schedule)}"'
+    scenario = _name_of(setup.scenario, names)
+    new_code = None if deploy is None else _name_of(deploy, names)
+    if scenario is None or (deploy is not None and new_code is None):
+        return f"Repeat it with the same call and {seed}"
+    arguments = [scenario, seed]
+    if new_code is not None:
+        arguments.append(f"deploy={new_code}")
     if setup.without:
         listed = ", ".join(f'"{one}"' for one in sorted(setup.without))
         arguments.append(f"without=[{listed}]")
-    return f"await explore({', '.join(arguments)})"
+    return f"Repeat it with: await explore({', '.join(arguments)})"
+
+
+def _name_of(value: object, names: Mapping[str, object]) -> str | None:
+    known = [name for name, one in names.items() if one is value and name.isidentifier()]
+    known += [
+        f"{name}.{attribute}"
+        for name, module in names.items()
+        if isinstance(module, ModuleType) and name.isidentifier()
+        for attribute, one in vars(module).items()
+        if one is value
+    ]
+    own = str(getattr(value, "__name__", ""))
+    # Under `asyncio.run(explore(...))`, the caller is the event loop, which has no name for it.
+    is_global = getattr(value, "__globals__", {}).get(own) is value
+    return own if own in known or (is_global and not known) else next(iter(known), None)

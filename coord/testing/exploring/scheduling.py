@@ -16,6 +16,8 @@ from coord.testing.virtual_time import VirtualTime
 
 _JOIN_S: Final = 0.0005
 _MOST_JOINS: Final = 2_000
+_BLOCKED_PATIENCE_S: Final = 0.005
+_MOST_STALLS: Final = 30  # times that the clock waits its full second for a thread, in a row
 
 host: ContextVar[object] = ContextVar("host", default=None)
 """The worker process that the running code belongs to. Its tasks and timers inherit it."""
@@ -25,11 +27,16 @@ _thread_places: WeakKeyDictionary[asyncio.Task[Any], Place | None] = WeakKeyDict
 
 class SerialTime(VirtualTime):
     """Virtual time in which a thread runs only while the event loop and all other threads wait, so
-    that a run with threads can be repeated. `on_jump` lists the clock's listeners."""
+    that a run with threads can be repeated. `on_jump` lists the clock's listeners, and
+    `on_iteration` is called in each iteration of the event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(loop)
         self.on_jump: list[Callable[[], None]] = []
+        self.on_iteration: Callable[[], None] = lambda: None
+        self.waiting_threads = 0  # threads that wait for the event loop
+        self._blocked = 0  # threads that seem to wait for a lock of one of those, or forever
+        self._stalls = 0
         self._turns: deque[asyncio.Future[None]] = deque()
         self._ending: list[threading.Thread] = []
         self._joins = 0
@@ -49,7 +56,26 @@ class SerialTime(VirtualTime):
         """Stop the clock until the thread of a killed handler has unwound, for at most a second."""
         self._ending.append(thread)
 
+    def thread_rests(self) -> None:
+        """See `VirtualTime.thread_rests`."""
+        super().thread_rests()
+        self._stalls = 0
+        self._blocked = max(min(self._blocked, self._threads), 0)
+
+    def _select(self, timeout_s: float | None) -> list[Any]:
+        self.on_iteration()
+        return super()._select(timeout_s)
+
+    def _patience_s(self) -> float:
+        """A blocked thread gets its second once. A fault can keep it waiting for many timers."""
+        if 0 < self._threads <= self._blocked:
+            return _BLOCKED_PATIENCE_S
+        return super()._patience_s()
+
     def _wake_waiters(self) -> bool:
+        self._stalls += self._threads > 0
+        if self.waiting_threads or self._stalls >= _MOST_STALLS:
+            self._blocked = self._threads  # these have outlasted the clock's patience
         if self._ending:
             self._ending[0].join(_JOIN_S)  # briefly, because it may need the event loop to unwind
             self._joins += 1
@@ -85,7 +111,7 @@ class SerialThreadLoop(ThreadLoop):
     def __init__(self, loop: asyncio.AbstractEventLoop, time: SerialTime) -> None:
         super().__init__(loop, time)
         self.thread: threading.Thread | None = None
-        self._turn = time.turn
+        self._serial_time = time
         self._loop_thread = threading.current_thread()
         self._place: Place | None = None
 
@@ -109,10 +135,14 @@ class SerialThreadLoop(ThreadLoop):
         return task
 
     async def _then_in_turn(self, work: Coroutine[Any, Any, Any]) -> Any:
+        self._serial_time.waiting_threads += 1
         try:
-            return await work
+            try:
+                return await work
+            finally:
+                await self._serial_time.turn()
         finally:
-            await self._turn()
+            self._serial_time.waiting_threads -= 1
 
 
 def current_place() -> Place | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import sys
+import warnings
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -42,14 +43,15 @@ async def explore(
     reset the state that its handlers modify. `without` leaves out kinds of faults: "crash",
     "freeze", "lost_reply", "leader", "fail", "slow", "reorder", "delay", "date" and "deploy".
     "warnings" ignores the SDK's warnings. `deploy` is an agent with new code, which replaces the
-    scenario's workers at any point. Progress goes to standard error every two seconds.
+    scenario's workers at any point. Progress goes to standard error every two seconds. If the
+    time does not suffice for all single faults, there is a UserWarning.
 
     Raises the scenario's error, or AssertionError for a replay that differs, a parked or stuck run,
     or a warning about unsafe code. The exception's notes list the fewest faults that cause it, and
     a call whose `seed` is a string, which runs only that schedule.
 
-    Raises ValueError if the scenario does not behave the same way twice, and ImportError if the
-    `testing` extra is missing, unless "date" is left out.
+    Raises ValueError if the scenario does not behave the same way twice or no fault can strike in
+    it, and ImportError if the `testing` extra is missing, unless "date" is left out.
     """
     __tracebackhide__ = True
     caller = sys._getframe(1)
@@ -63,7 +65,7 @@ async def explore(
     if failed is None or failed.error is None:
         return search.progress.schedules
     failed.error.add_note(report.story(failed))
-    failed.error.add_note(f"Repeat it with: {report.expression(setup, failed, deploy, names)}")
+    failed.error.add_note(report.how_to_repeat(setup, failed, deploy, names))
     raise failed.error
 
 
@@ -157,14 +159,26 @@ class _Search:
         setup = self._setup
         left_out = setup.without | ({Kind.DEPLOY} if setup.deploy is None else set())
         frontier = Frontier(baseline, frozenset(Kind) - left_out, setup.seed)
-        while not self.progress.is_over and (schedule := frontier.pop()) is not None:
+        if not frontier.untried_singles:
+            raise ValueError(
+                "no fault can strike in this scenario, so the search would test nothing. Leave out"
+                " fewer kinds in without="
+            )
+        while (schedule := frontier.pop()) is not None:  # at least one, however short the time is
             trial = await self._try(schedule)
             if trial.error is not None:
                 return trial
             frontier.extend(trial)
+            if self.progress.is_over:
+                break
             self.progress.show(frontier.stage)
         if frontier.untried_singles:
-            self.progress.show(f"{frontier.stage}. Raise seconds= to try them all", always=True)
+            # pytest discards the standard error of a test that passes, but lists its warnings.
+            warnings.warn(
+                f"explore ran out of time after {frontier.stage}, so it may have missed a"
+                " failure. Raise seconds= to try them all",
+                stacklevel=4,
+            )
         return None
 
     async def _shrink(self, failed: Trial) -> Trial:

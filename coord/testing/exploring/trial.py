@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, cast
@@ -14,7 +14,7 @@ from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
 from coord.client import Client, CoordError, Task, TaskState, WorkflowState
 from coord.testing.cluster import LocalCluster
-from coord.testing.exploring import dates
+from coord.testing.exploring import dates, outer_timeouts
 from coord.testing.exploring.faults import PAST_TIMEOUT, Fault, Kind, Point, Schedule
 from coord.testing.exploring.freezing import LONGEST_FREEZE_S
 from coord.testing.exploring.injection import Injector, Strike
@@ -25,6 +25,12 @@ Scenario = Callable[[LocalCluster], Awaitable[object]]
 WARNINGS: Final = "warnings"  # `without=` takes this as well as the kinds of faults
 _SHOWN_RUNS: Final = 5
 _UNWIND_S: Final = 60
+_MOST_ITERATIONS: Final = 300_000  # of the event loop, without a point or a move of the clock
+_ITERATIONS_TO_CANCEL: Final = 3  # from an expired timer of `wait_for` to the cancellation
+_NEVER_IDLE: Final = (
+    "Virtual time passes only while all coroutines wait, and one of them never does. If it polls"
+    " with asyncio.sleep(0), sleep for longer or wait for an event."
+)
 # The faults after which an attempt can fail through no mistake of the program.
 _COSTLY: Final = frozenset({Kind.FAIL, Kind.SLOW, Kind.DELAY, Kind.LEADER, Kind.LOST_REPLY})
 
@@ -71,7 +77,8 @@ class _Watchdog:
         self._injector, self._is_baseline = injector, baseline is None
         self._idle_ms, self._busy_ms = 365 * dates.DAY_MS, 3_600_000
         self._most_jumps, self._most_points = 20_000, 50_000
-        self._unplanned = self._planned_ms = 0
+        self._unplanned = self._planned_ms = self._iterations = 0
+        self.is_spinning = False
         if baseline is not None:
             self._idle_ms = min(self._idle_ms, 40 * dates.DAY_MS + baseline.elapsed_ms)
             self._busy_ms = baseline.elapsed_ms + 5 * LONGEST_FREEZE_S * 1_000
@@ -81,6 +88,7 @@ class _Watchdog:
     def jumped(self) -> None:
         cluster = self._injector.cluster
         self.jumps += 1
+        self._iterations = 0
         if cluster._serial_time.is_advancing:
             self._planned_ms = cluster._elapsed_ms
             if self._is_baseline:
@@ -91,9 +99,25 @@ class _Watchdog:
         if is_busy or cluster._elapsed_ms - self._planned_ms > self._idle_ms:
             self._give_up()
 
+    def iterated(self) -> None:
+        self._iterations += 1
+        if self._iterations > _MOST_ITERATIONS:
+            self.is_spinning = True
+            self._give_up()
+
     def passed_point(self) -> None:
+        self._iterations = 0
         if len(self._injector.points) > self._most_points:
             self._give_up()
+
+    async def outlasts(self, work: Coroutine[Any, Any, None]) -> bool:
+        """Await `work`. Return False, and cancel it, if the run gets stuck first."""
+        task = asyncio.create_task(work)
+        try:
+            await asyncio.wait([task, self.stuck], return_when=asyncio.FIRST_COMPLETED)
+            return task.done()
+        finally:
+            task.cancel()
 
     def _give_up(self) -> None:
         if not self.stuck.done():
@@ -102,6 +126,14 @@ class _Watchdog:
 
 async def run_trial(setup: Setup, schedule: Schedule, baseline: Trial | None) -> Trial:
     """Run the scenario once. `baseline` is its run without faults."""
+    with outer_timeouts.hidden():
+        trial = await _run_on_cluster(setup, schedule, baseline)
+    for _ in range(_ITERATIONS_TO_CANCEL):  # a timeout may have expired meanwhile
+        await asyncio.sleep(0)
+    return trial
+
+
+async def _run_on_cluster(setup: Setup, schedule: Schedule, baseline: Trial | None) -> Trial:
     injector = Injector(setup.seed, schedule, setup.deploy)
     trial = Trial(schedule, injector.points, injector.strikes)
     try:
@@ -110,6 +142,7 @@ async def run_trial(setup: Setup, schedule: Schedule, baseline: Trial | None) ->
                 stack.callback(injector.close)
                 watchdog = _Watchdog(injector, baseline)
                 injector.on_point = watchdog.passed_point
+                cluster._serial_time.on_iteration = watchdog.iterated
                 listeners = cluster._serial_time.on_jump
                 stack.callback(listeners.clear)
                 listeners.append(watchdog.jumped)
@@ -117,7 +150,7 @@ async def run_trial(setup: Setup, schedule: Schedule, baseline: Trial | None) ->
                     listeners.append(stack.enter_context(dates.following(lambda: cluster.now)))
                 await _run(setup, injector, watchdog, trial)
                 if baseline is not None and await _is_excused(trial, injector, baseline):
-                    trial.error = None
+                    trial.error = await _verdict(setup, injector, None)
     finally:
         injector.release_loop()
     trial.spare = {one.actor: one.spare for one in injector.attempts}
@@ -141,6 +174,10 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
             await setup.scenario(cluster)
         except (KeyboardInterrupt, SystemExit, GeneratorExit):
             raise
+        except asyncio.CancelledError as error:  # raised as it is, it would pass for a cancellation
+            failure = AssertionError("the scenario has awaited something that was cancelled")
+            failure.__cause__ = error
+            return failure
         except BaseException as error:  # `pytest.fail` raises no Exception
             return error
         return None
@@ -150,10 +187,11 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
         ends: list[asyncio.Future[Any]] = [running, watchdog.stuck]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         trial.elapsed_ms, trial.jumps = cluster._elapsed_ms, watchdog.jumps
-        if running.done() and running.result() is None:
-            await cluster.settle()
+        is_stuck = not running.done()
+        if not is_stuck and running.result() is None:
+            is_stuck = not await watchdog.outlasts(cluster.settle())
         injector.close()
-        if running.done():
+        if not is_stuck:
             trial.error = await _verdict(setup, injector, running.result())
         else:
             place, hours = waiting_place(running.get_coro()), trial.elapsed_ms / 3_600_000
@@ -161,6 +199,7 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
                 *await _parked(injector),
                 f"the scenario is stuck: after {hours:,.1f} hours of virtual time, it still waits"
                 + (f" at {place}" if place else ""),
+                *([_NEVER_IDLE] if watchdog.is_spinning else []),
                 *await _explanations(cluster._client, injector),
             ]
             trial.error = AssertionError("\n".join(lines))

@@ -23,8 +23,9 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
 def test_the_tests_of_a_new_project_pass_with_plain_pytest(cli: Cli, tmp_path: Path) -> None:
     project = tmp_path / "new" / "my agent"
     assert f"cd '{project}'" in cli("new", str(project)).out
+    warnings = ["-W", "error", "-W", "ignore:explore ran out of time"]  # as on a busy machine
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "pytest", "-q", "-W", "error", "--disable-plugin-autoload"],
+        [sys.executable, "-P", "-m", "pytest", "-q", *warnings, "--disable-plugin-autoload"],
         cwd=project,
         capture_output=True,
         text=True,

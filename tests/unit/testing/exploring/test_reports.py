@@ -225,9 +225,11 @@ async def test_a_failure_that_does_not_repeat_says_so():
     assert any("did not fail again" in note for note in caught.value.__notes__)
 
 
-async def test_a_search_that_runs_out_of_time_says_what_it_has_not_tried(capsys):
-    assert await explore(payment_in_a_step, seconds=1e-6) == 1
-    assert re.search(r"; 0 of \d+ single faults. Raise seconds=", capsys.readouterr().err)
+async def test_a_search_that_runs_out_of_time_warns_even_if_the_clock_is_frozen(monkeypatch):
+    monkeypatch.setattr("time.perf_counter", lambda: 0.0)  # as freezegun does
+    with pytest.warns(UserWarning, match=r"after 1 of \d+ single faults.* Raise seconds=") as seen:
+        assert await explore(planted.tolerates_one_repeat, seconds=1e-6) == 2
+    assert __file__ in {one.filename for one in seen}
 
 
 async def test_the_date_is_never_left_out_silently(monkeypatch):
