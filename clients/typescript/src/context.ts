@@ -6,7 +6,7 @@ import { ApprovalRejectedError, PermanentError, TaskFailedError, TimeoutError, h
 import type { Execution } from "./execution.js";
 import { type Role, SEPARATOR, noteKey } from "./history.js";
 import * as pb from "./protocol.js";
-import { Receivers } from "./receivers.js";
+import { Receivers, whenAwaited } from "./receivers.js";
 import { resultOf } from "./run.js";
 import { currentScope } from "./scope.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
@@ -104,11 +104,18 @@ export class Context {
   }
 
   /** Asks a person to approve some content, and returns who did. Throws `ApprovalRejectedError` or `TimeoutError`. */
-  async approval(
+  approval(
     name: string,
     content: unknown,
     options: { timeoutMs?: number; roles?: string[] } = {},
   ): Promise<{ by: string; reason: string }> {
+    const { unawaitedApprovals, moment } = this.#execution;
+    const approval = { name, moment };
+    unawaitedApprovals.add(approval);
+    return whenAwaited(this.#approve(name, content, options), () => unawaitedApprovals.delete(approval));
+  }
+
+  async #approve(name: string, content: unknown, options: { timeoutMs?: number; roles?: string[] }) {
     checkOptions(options, ["timeoutMs", "roles"]);
     const { timeoutMs, roles = [] } = options;
     const { journal, services } = this.#execution;

@@ -62,6 +62,7 @@ export class Execution implements Owner {
   requests = 0;
   readonly timers = new Set<NodeJS.Timeout>();
   readonly rejections = new Map<object, unknown>();
+  readonly unawaitedApprovals = new Set<{ name: string; moment: object }>();
   readonly journal: Journal;
   readonly waits: Waits;
   readonly ended: Promise<Ending>;
@@ -310,8 +311,10 @@ export class Execution implements Owner {
     const calls = this.#unstarted
       .splice(0)
       .filter((call) => !this.#returned || call.marks.role !== "step" || this.#mustFinish.has(call));
-    for (const { record, marks } of calls) {
-      const difference = record ? undefined : this.history.checkNew(marks);
+    for (const { record, marks, moment } of calls) {
+      if (record) continue;
+      const isWait = marks.role === "decision" || marks.role === "internal";
+      const difference = (isWait ? undefined : this.#skippedApproval(moment)) ?? this.history.checkNew(marks);
       if (!difference) continue;
       this.park(difference);
       return false;
@@ -327,6 +330,13 @@ export class Execution implements Owner {
       else void this.#perform(call, request);
     }
     return true;
+  }
+
+  /** Without `await`, a handler continues past an approval within the same moment. */
+  #skippedApproval(moment: object): Difference | undefined {
+    const skipped = [...this.unawaitedApprovals].find((one) => one.moment === moment);
+    const remedy = "Await it, with Promise.all if other calls may run before the decision";
+    return skipped && { reason: `the handler continues without awaiting approval "${skipped.name}". ${remedy}` };
   }
 
   #beginEffect(call: Call, request: Extract<Request, { key: string }>): void {
@@ -401,7 +411,7 @@ export class Execution implements Owner {
     this.journal.write(items, () => this.#enqueue(call, outcome));
   }
 
-  #finish(returned: { value: unknown } | { error: unknown; isOverdue?: boolean }): void {
+  #finish(returned: { value: unknown; moment: object } | { error: unknown; isOverdue?: boolean }): void {
     this.waits.close();
     if (this.#mustFinish.size || this.journal.isBusy) return;
     if ("error" in returned && this.#running.size && !returned.isOverdue) {
@@ -411,7 +421,7 @@ export class Execution implements Owner {
     try {
       if ("error" in returned) throw returned.error;
       for (const reason of this.rejections.values()) throw reason;
-      const difference = this.history.checkResult();
+      const difference = this.#skippedApproval(returned.moment) ?? this.history.checkResult();
       if (difference) this.park(difference);
       else this.end({ type: "complete", result: checkSize(toJson(returned.value, "the result"), "the result") });
     } catch (error) {

@@ -19,6 +19,17 @@ interface Receiver {
   endedIn?: Scope | undefined;
 }
 
+/** Returns the promise, which now calls `listener` whenever it is awaited or gets a callback. */
+export function whenAwaited<T>(promise: Promise<T>, listener: () => void): Promise<T> {
+  const then: Promise<T>["then"] = (onValue, onError) => {
+    listener();
+    return Promise.prototype.then.call(promise, onValue, onError) as Promise<never>;
+  };
+  // `await` bypasses the `then` of a promise whose constructor is Promise.
+  void Object.defineProperty(promise, "constructor", { value: undefined });
+  return Object.defineProperty(promise, "then", { value: then });
+}
+
 export class Receivers {
   /** The waits that are pending, or whose signal the handler may not have received. */
   readonly #open = new Set<Receiver>();
@@ -28,16 +39,11 @@ export class Receivers {
   /** Returns the promise of `wait`, and notes whenever it is awaited. */
   watch<T>(signal: string, wait: (receiver: Receiver) => Promise<T>): Promise<T> {
     const receiver: Receiver = { signal, calledAt: this.execution.moment };
-    const promise = wait(receiver);
-    const then: Promise<T>["then"] = (onValue, onError) => {
+    return whenAwaited(wait(receiver), () => {
       receiver.awaitedAt = this.execution.moment;
       receiver.isPassed = false;
       if (receiver.endedIn) this.#open.delete(receiver);
-      return Promise.prototype.then.call(promise, onValue, onError) as Promise<never>;
-    };
-    // `await` bypasses the `then` of a promise whose constructor is Promise.
-    void Object.defineProperty(promise, "constructor", { value: undefined });
-    return Object.defineProperty(promise, "then", { value: then });
+    });
   }
 
   begin(receiver: Receiver, id: string): void {

@@ -163,6 +163,38 @@ describe("handlers", { concurrency: true }, () => {
     assert.match(await parked(run), /without awaiting the branch that calls effect pay/);
   });
 
+  it("neither acts nor returns past an approval that it has not awaited", async () => {
+    const pay = mock.fn();
+    const forgetful = [
+      (ctx) => ctx.approval("refund", 5) && ctx.once("pay", pay),
+      (ctx) => ctx.approval("refund", 5) && ctx.step("pay", pay),
+      (ctx) => (ctx.approval("refund", 5) ? "approved" : "rejected"),
+    ];
+    for (const handler of forgetful)
+      assert.match(await parked(await start(handler)), /without awaiting approval "refund"/);
+    assert.equal(pay.mock.callCount(), 0);
+  });
+
+  it("runs other calls alongside approvals that it awaits", async () => {
+    const run = await start(async (ctx) => {
+      await Promise.all([ctx.approval("a", 1), ctx.once("notify", nothing)]);
+      const paid = [];
+      for (const approval of ["b", "c"].map((name) => ctx.approval(name, 1))) {
+        paid.push(await ctx.once("pay", (by) => by, (await approval).by));
+      }
+      return paid;
+    });
+    for (const name of ["a", "b", "c"]) {
+      await until(() =>
+        run.decide(name, { approved: true, by: name }).then(
+          () => true,
+          (error) => assert.equal(error.reason, "APPROVAL_NOT_PENDING"),
+        ),
+      );
+    }
+    assert.deepEqual(await run.result({ timeoutMs: 30_000 }), ["b", "c"]);
+  });
+
   it("is not suspended while it waits for a lock", async () => {
     const name = randomUUID();
     await client.lock(name).then((held) => setTimeout(() => held.release(), 1_000));
