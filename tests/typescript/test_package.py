@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -81,13 +82,25 @@ def test_the_tests_in_javascript_pass(address, name):
     assert re.search(r"^# pass [1-9]\d*$", report, re.MULTILINE), report
 
 
+@pytest.fixture
+def grpc_js(tmp_path_factory):
+    """The installed package without its scripts: npm 10 runs `prepare` in a directory that it
+    links, even with --ignore-scripts."""
+    vendor = tmp_path_factory.mktemp("vendor")
+    (vendor / "node_modules").symlink_to(SDK / "node_modules")
+    copy = shutil.copytree(SDK / "node_modules/@grpc/grpc-js", vendor / "grpc-js")
+    manifest = json.loads((copy / "package.json").read_text())
+    (copy / "package.json").write_text(json.dumps(manifest | {"scripts": {}}))
+    return copy
+
+
 @pytest.mark.slow
-async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path):
+async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, grpc_js):
     page = Page("guides/typescript.md")
     # The SDK is already built, and other tests are using its files.
     run("npm", "pack", "--ignore-scripts", "--pack-destination", tmp_path)
     (tmp_path / "package.json").write_text('{"type": "module"}')
-    local = [SDK / "node_modules" / name for name in ("@grpc/grpc-js", "@types/node")]
+    local = grpc_js, SDK / "node_modules/@types/node"
     install = "npm", "install", "--offline", "--ignore-scripts", "--no-audit", "--no-fund"
     run(*install, *tmp_path.glob("coord-sdk-*.tgz"), *local, cwd=tmp_path)
     for block in page.blocks("ts"):
