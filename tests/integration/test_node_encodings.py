@@ -52,9 +52,10 @@ def _count(patch: pytest.MonkeyPatch, counts: Counter[str], message: type[Messag
 
 
 async def one_task(node: LocalNode) -> None:
-    """A worker claims a task, and commits its result."""
+    """A worker claims a task, and commits its result. Like the SDKs, it says which journals it
+    reads. Otherwise the leader would add that to the claim, and encode it again."""
     await submit(node)
-    worker = Worker(node, await node.stubs.open_session())
+    worker = Worker(node, await node.stubs.open_session(), journal_format=3)
     await worker.greet(free_slots=1, claim_sequences=[1])
     await eventually(lambda: worker.tasks)
     await worker.say(complete=complete(worker, 9, *worker.tasks))
@@ -104,7 +105,7 @@ async def test_what_is_logged_is_what_the_worker_sent(monkeypatch: pytest.Monkey
 
         monkeypatch.setattr(node.replicator, "propose", noting)
         await submit(node)
-        worker = Worker(node, await node.stubs.open_session())
+        worker = Worker(node, await node.stubs.open_session(), journal_format=3)
         await worker.greet(free_slots=1, claim_sequences=[1])
         await eventually(lambda: worker.tasks)
         request = complete(worker, 9, *worker.tasks)
