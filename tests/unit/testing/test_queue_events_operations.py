@@ -119,6 +119,59 @@ async def test_the_topic_returns_after_a_straggler_and_after_the_queue_is_delete
         assert await topic_of(cluster) == "new"
 
 
+def neighbor(topic, **options):
+    app = Agent(events_topic=topic, **options)
+
+    @app.task()
+    async def ship() -> None: ...
+
+    return app
+
+
+@pytest.mark.parametrize("is_simultaneous", [False, True])
+@pytest.mark.parametrize("version", ["", "1"])
+async def test_another_application_cannot_replace_the_topic(is_simultaneous, version):
+    topics = []
+
+    async def deploy():
+        async with checked_cluster(roles=["worker"]) as cluster:
+            cluster.work(application("approvals")[0])
+            if not is_simultaneous:
+                await cluster.advance(1)
+            try:
+                cluster.work(neighbor("shipping", version=version))
+                await cluster.advance(5)
+            finally:
+                topics.append(await topic_of(cluster))
+
+    with pytest.raises(WorkerRefusedError, match="another application"):
+        await deploy()
+    assert is_simultaneous or topics == ["approvals"]
+
+
+async def test_an_operator_renames_the_topic_of_a_shared_queue():
+    async with checked_cluster() as cluster:
+        cluster.work(application("old")[0])
+        cluster.work(neighbor("old"))
+        await cluster.advance(1)
+        await cluster.client.queues.configure("default", events_topic="new")
+        await cluster.advance(31)
+        assert await topic_of(cluster) == "new"
+        await start(cluster, application("new")[0])
+
+
+async def test_the_old_workers_of_a_rolling_deploy_leave_the_new_topic():
+    async with checked_cluster(roles=["worker"]) as cluster:
+        cluster.work(application("old")[0])
+        await cluster.advance(10)
+        async with cluster.work(application("new")[0]):
+            for _ in range(4):
+                await cluster.advance(12)
+                assert await topic_of(cluster) == "new"
+        await cluster.advance(31)  # it was rolled back
+        assert await topic_of(cluster) == "old"
+
+
 async def test_the_topic_follows_a_promotion_and_a_rollback():
     async with checked_cluster() as cluster:
         cluster.work(application("old", version="1")[0])
