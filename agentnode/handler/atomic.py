@@ -7,11 +7,15 @@ adapter promises that the step raises an exception only if it has had no effect 
 from __future__ import annotations
 
 import asyncio
+import json
+import operator
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, NoReturn
+from itertools import islice
+from types import FunctionType, MethodType
+from typing import Any, Final, NoReturn
 
-from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.handler.child_handles import blocking
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.arguments import (
@@ -21,18 +25,23 @@ from agentnode.replay.arguments import (
     inner_function,
     is_of_application,
     parameter_name,
+    plain_text,
 )
 from agentnode.replay.asides import key_read_items
 from agentnode.replay.calls import Call as Call  # noqa: PLC0414
 from agentnode.replay.calls import Kind, step_of
+from agentnode.replay.commits import Commits
+from agentnode.replay.hints import SCALARS, digest
 from agentnode.replay.history import Aside
-from agentnode.replay.identities import has_fields
+from agentnode.replay.identities import all_fields, has_fields
 from agentnode.replay.matching import WAITS_LEVEL
-from agentnode.replay.mutations import SEPARATOR, Containers
+from agentnode.replay.mutations import IMMUTABLE, SEPARATOR, Containers
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.reads import SKIPPED_EFFECT
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope, current_step
+
+_MAX_VALUES: Final = 1_000  # that are searched for objects, in one call
 
 
 def atomic_step(
@@ -42,21 +51,31 @@ def atomic_step(
     args: Sequence[Any],
     kwargs: Mapping[str, Any],
     key: str | None,
+    store: tuple[object, str],
 ) -> Any:
     """Do the same as `ctx.step`, but await `perform` in place of calling the function. In a plain
-    handler, its coroutine must finish without suspending."""
+    handler, its coroutine must finish without suspending. `store` stands for where the step
+    commits: an object, which is compared by identity, and a place in it."""
     ctx._check_process()
     run = ctx._run
     origin = run.origin(function)
     executions: list[Execution] = []
+    task: asyncio.Task[Any] | None = None
+    cancels = 0
 
     def call() -> Call:
         # Only their order would tell closures apart, and in another order they would swap keys.
-        scope = origin.inside + captured_mark(_captured(run, function))
-        return step_of(function, args, kwargs, key, scope)._replace(perform=start)
+        captured = captured_mark(_captured(run, function))
+        found = step_of(function, args, kwargs, key, origin.inside + captured)
+        if found.named:
+            target = digest(f"{[*map(plain_text, given_values(found).values())]}{captured}", 12)
+            found = found._replace(target=target)
+        _check_distinct(run, found, origin.site, store)
+        return found._replace(perform=start)
 
     def start(call: Call) -> Any:
-        executions.append(execution := Execution(ctx, call))
+        is_cancelled = task is not None and task.cancelling() > cancels
+        executions.append(execution := Execution(ctx, call, is_cancelled=is_cancelled))
         work = perform(execution)
         return blocking(work) if isinstance(ctx, TaskContext) else work
 
@@ -77,6 +96,9 @@ def atomic_step(
             return ctx._new_call(run, call(), origin, ctx._on_loop).step()
 
     async def step() -> Any:
+        nonlocal task, cancels
+        task = asyncio.current_task()
+        cancels = 0 if task is None else task.cancelling()
         with no_error_after_commit():
             return await ctx._new_call(run, call(), origin).step()
 
@@ -93,14 +115,61 @@ def _captured(run: Run, function: object) -> dict[str, Any]:
     return captured_values(function, run.marker.shared)
 
 
+def _check_distinct(run: Run, call: Call, site: str, store: tuple[object, str]) -> None:
+    """End the attempt if an earlier call has the same key, or the same line and identity, but is
+    another call. Only their order would tell them apart, and the next run may have another."""
+    run.commits = commits = run.commits or Commits()
+    text, objects = call.target + store[1], [store[0], *_objects_of(run, call)]
+    at = call.identity, "" if call.named else site
+    first_text, first = commits.objects.setdefault(at, (text, objects))
+    if (
+        text != first_text
+        or len(objects) != len(first)
+        or any(map(operator.is_not, objects, first))
+    ):
+        how = "key, but other arguments or" if call.named else "line and plain data, but"
+        run.break_with(
+            ReplayError(
+                f"{call} did not run, because a replay could confuse it with an earlier call, which"
+                f" has the same {how} another engine, function or object. Give each call its own"
+                ' key, such as key=f"refund-{order.id}"'
+            )
+        )
+
+
+def _objects_of(run: Run, call: Call) -> Iterator[object]:
+    """Yield the objects that a call uses, and that its identity does not cover."""
+    function = inner_function(call.function)
+    values = [*given_values(call).values()] if call.named else []
+    if type(function) is MethodType:
+        values.append(function.__self__)
+        function = function.__func__
+    is_nested = type(function) is FunctionType and "<" in function.__qualname__
+    yield function.__code__ if is_nested and id(function) not in run.marker.shared else function
+    values += captured_values(function, ()).values()
+    for value in islice(values, _MAX_VALUES):  # it also yields the values that are appended
+        if type(value) in IMMUTABLE or isinstance(value, SCALARS):
+            continue
+        is_data = has_fields(value) or isinstance(value, dict | list | tuple | set | frozenset)
+        if not is_data or id(value) in run.marker.shared:
+            yield value
+        elif len(values) < _MAX_VALUES:
+            members = all_fields(value) if has_fields(value) else value
+            values += islice(
+                members.values() if isinstance(members, dict) else members, _MAX_VALUES
+            )
+
+
 class Execution:
     """One execution of an atomic step. `may_have_committed` is true if an earlier one may have had
     its effect, or may still have it."""
 
-    def __init__(self, ctx: AsyncTaskContext | TaskContext, call: Call) -> None:
+    def __init__(
+        self, ctx: AsyncTaskContext | TaskContext, call: Call, *, is_cancelled: bool
+    ) -> None:
         run, step = ctx._run, current_step()
         assert step is not None
-        self._ctx, self._run = ctx, run
+        self._ctx, self._run, self._is_cancelled = ctx, run, is_cancelled
         self.call, self.claim = call, run.held.claim
         self.is_blocking = isinstance(ctx, TaskContext)
         if self.claim.hedged:
@@ -121,11 +190,11 @@ class Execution:
         if history.has_last_failed(slot):
             # An edit may change a step that has failed, but not one that may have succeeded since.
             token = history.failed_under[slot.scope]
-            self._announcement.append(Aside.RETRIED.item(slot, b"null", token))
+            self._announcement.append(
+                Aside.RETRIED.item(slot, json.dumps(call.target).encode(), token)
+            )
         self._announce_enclosing(step)
-        is_announced = Aside.KEY_READ.key(slot) in history.asides
-        is_unknown = self.claim.handover is not None and (call.named or not run.source)
-        self.may_have_committed = (is_announced or is_unknown) and not history.has_last_failed(slot)
+        self.may_have_committed = run.may_have_committed(call, slot)
         self.has_committed = False
         self._given = given_values(call) | _captured(run, call.function)
         self._containers = Containers(self._given, run.marker.shared)
@@ -157,13 +226,14 @@ class Execution:
 
     async def announce(self) -> None:
         """Record that the step is a commitment. This must be durable before the step acts, or
-        edited code could repeat it under another key."""
-        if not self._announcement:
-            return
-        if isinstance(self._ctx, TaskContext):
+        edited code could repeat it under another key. Raises CancelledError if the handler has
+        cancelled the call before it started."""
+        if self._announcement and isinstance(self._ctx, TaskContext):
             self._ctx._on_loop(self._run.journal.write(*self._announcement))
-        else:
+        elif self._announcement:
             await self._run.journal.write_in_order(*self._announcement)
+        if self._is_cancelled:
+            raise asyncio.CancelledError
 
     async def pause(self, seconds: float) -> None:
         """Wait before another try. Raises TaskCancelledError if the attempt has ended."""

@@ -63,7 +63,7 @@ class Call(NamedTuple):
     in_thread: bool = False  # it was written as `ctx.step(asyncio.to_thread, function, ...)`
     former: str = ""  # the identity with generated fields, under which release 0.4.0 recorded it
     generated: Sequence[tuple[Any, str]] = ()  # those fields, each with its model
-    target: str = ""  # of a message or board write: see `arguments.target_mark`
+    target: str = ""  # see `arguments.target_mark`; of an atomic step with a key, its plain data
     perform: Callable[[Call], Any] | None = None  # of an atomic step: see `handler.atomic`
 
     @property

@@ -32,8 +32,10 @@ from agentnode.replay.asides import (
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.changes.comparison import Visit
+from agentnode.replay.commits import hidden_commit
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
+from agentnode.replay.history import Aside
 from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.matching import Request
@@ -128,6 +130,8 @@ class DurableCall:
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
         self._branch = run.branches.of(task) if run.order.is_open else None
+        if run.commits is not None:
+            run.check_timeouts(self._branch)
         if self._branch is not None and self._branch.parent is not None:
             # A parent may leave the block of its timeout before this call learns of it.
             self._timeouts_at_start = timers = timeouts.around(self._branch.parent)
@@ -159,9 +163,15 @@ class DurableCall:
             self._turn.finish()
             run.end(self._call, visit)
         run.observe(self._call, self._origin, self._outcome)
-        if self._timeouts_at_start:
-            self._warn_of_unrecorded_timeout()
+        if self._timeouts_at_start or call.perform:
+            self._note_timeouts()
         return value
+
+    @property
+    def _outer_timeouts(self) -> dict[str, timeouts.Timer]:
+        """The timeouts of the branch's ancestors that were pending when the call began."""
+        timers = self._timeouts_at_start.items()
+        return {at: one for at, one in timers if at not in self._expired_at_start}
 
     def _write_asides(self) -> None:
         is_command = self._commits and self._call.kind is Kind.STEP
@@ -172,7 +182,9 @@ class DurableCall:
         assert self._run.services.hold is not None
         return await self._run.services.hold(self._slot)
 
-    def _warn_of_unrecorded_timeout(self) -> None:
+    def _note_timeouts(self) -> None:
+        if self._call.perform is not None and (commits := self._run.commits) is not None:
+            commits.returned(self._call, self._origin.scope, self._branch, self._outer_timeouts)
         expired = [one for one in self._timeouts_at_start.values() if one.expired()]
         if len(expired) > len(self._expired_at_start) and not self._was_cancelled:
             self._run.warn_once("timeout", f"{self._call} {timeouts.UNRECORDED}")
@@ -180,8 +192,22 @@ class DurableCall:
     async def _admit(self, visit: Visit) -> None:
         guard = self._run.guard
         if guard is not None and guard.must_admit(visit):
-            await guard.admit(visit)
+            try:
+                await guard.admit(visit)
+            except asyncio.CancelledError:
+                if not self._defers_cancellation():
+                    raise
             self._slot = visit.slot
+
+    def _defers_cancellation(self) -> bool:
+        """Return whether an atomic step that is cancelled before it starts must continue, because
+        an earlier run may have committed it. It then only looks for that outcome."""
+        run = self._run
+        if self._call.perform is None or not (run.is_recording and self._was_cancelled):
+            return False
+        self._resolve()
+        is_known = run.history.outcome(self._slot) or run.may_have_committed(self._call, self._slot)
+        return bool(is_known) and self._slot.failure is None
 
     async def _confirmed(self, visit: Visit, work: Awaitable[Any]) -> Any:
         guard = self._run.guard
@@ -200,7 +226,11 @@ class DurableCall:
         self._request = request
         if self._run.order.is_open and not self._run.branches.alone:
             self._run.order.when_quiet(self._turn.finish)
-            await self._turn.wait()
+            try:
+                await self._turn.wait()
+            except asyncio.CancelledError:
+                if not self._defers_cancellation():
+                    raise
         self._resolve()
         return self._slot
 
@@ -543,13 +573,24 @@ class DurableCall:
                     )
                 )
             expired += [at for at, one in self._timeouts_at_start.items() if one.expired()]
+            if self._encloses_commit and self._has_timed_out(expired):
+                run.break_with(hidden_commit(f"{self._call}, whose transaction may have committed"))
             content = {"timeouts": sorted(set(expired)), "after_ms": run.elapsed_ms}
             item = run.failure(self._slot, Note.CANCELLED, content)
             item = run.journal.inputs.attach(item, self._input)
+            if run.commits is not None:
+                outer = self._outer_timeouts.values()
+                run.commits.cancelled(item.key, [one for one in outer if one.expired()])
             await self._hold(self._submit([item], run.learn))
         finally:
             if is_wait:
                 run.waits.cancelling -= 1
+
+    @property
+    def _encloses_commit(self) -> bool:
+        run, slot = self._run, self._slot
+        is_known = run.commits is not None and slot.scope in run.commits.enclosing
+        return is_known or Aside.ENCLOSES.key(slot) in run.history.asides
 
     def _has_timed_out(self, expired: list[str]) -> bool:
         """Return whether a timeout has expired since the call began. A call in a `finally` block

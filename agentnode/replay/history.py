@@ -49,7 +49,7 @@ class Aside(StrEnum):
 
     CALL = "call"  # the hints of a wait or message with a key, whose entry the cluster writes
     KEY_READ = "key read"  # the address of a step that has read its idempotency key
-    RETRIED = "retried"  # an atomic step has started again since its failure under this token
+    RETRIED = "retried"  # the `Call.target` of an atomic step after its failure under this token
     ENCLOSES = "encloses"  # a step has started an atomic one, which its failure does not undo
     UNREAD = "unread"  # the value of a step, which did not match its annotation
     GENERATED = "generated"  # the values of `Call.generated`

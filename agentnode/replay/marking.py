@@ -21,6 +21,7 @@ from agentnode.replay.calls import Call, Kind, name_of, step_word, wait_words
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.marks import (
     AFTER_SAVE,
+    ATOMIC,
     IN_LOOP,
     PAID,
     UNNAMED,
@@ -70,7 +71,7 @@ class Marker:
             type(function) is FunctionType
             and function.__qualname__ in self.names
             and self.is_deploy_marked
-            and not (call.named or origin.inside or self.checkpoint)
+            and not (call.named or call.perform or origin.inside or self.checkpoint)
             and (self._branches.thread or self._branches.alone)
             and function.__name__ != "<lambda>"
         )
@@ -128,6 +129,7 @@ class Marker:
         is_wait = call.kind is Kind.WAIT
         words = wait_words(call.args) if is_wait else (step_word(name_of(call.function)),)
         flags = UNNAMED if self.names.isdisjoint(words) else ""
+        flags += ATOMIC if call.perform else ""
         if self._saved_at:
             stack = flow.stack_of(self._branches)
             if flow.comes_after(flow.position_of(stack), self._saved_at):

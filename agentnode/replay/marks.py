@@ -17,6 +17,7 @@ SEPARATOR: Final = "."
 
 # ---- flags
 PAID: Final = "p"  # the step recorded a model call or a charge
+ATOMIC: Final = "a"  # see `agentnode.handler.atomic`
 UNNAMED: Final = "u"  # the handler's code did not name the function, so its absence proves nothing
 AFTER_SAVE: Final = "s"  # the call follows the line that saved its checkpoint
 IN_LOOP: Final = "l"  # set together with AFTER_SAVE

@@ -35,17 +35,18 @@ from agentnode.errors import (
 )
 from agentnode.replay import failures, timeouts
 from agentnode.replay.arguments import has_own_key
-from agentnode.replay.branches import Branches, Origin
+from agentnode.replay.branches import Branch, Branches, Origin
 from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.changes.facts import is_child
 from agentnode.replay.changes.guard import Guard
 from agentnode.replay.changes.parking import Change
 from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
+from agentnode.replay.commits import Commits
 from agentnode.replay.effects import Effects
 from agentnode.replay.failed_children import handled_children, unhandled_failures
 from agentnode.replay.hints import Describer, Hints
-from agentnode.replay.history import History, drop_entry, failure_id
+from agentnode.replay.history import Aside, History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.marking import Marker
@@ -115,6 +116,7 @@ class Run:
         self.has_acted = False  # it has made a commitment that a retry may leave out
         self.has_resumed = False  # the handler has read a checkpoint of an earlier run
         self.has_uncommitted_steps = False
+        self.commits: Commits | None = None  # from the first atomic step on
         self.running_effects: set[asyncio.Future[None]] = set()
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
         # ---- for `agentnode.handler.messages`
@@ -212,6 +214,8 @@ class Run:
         """Close the run, and return its outcome. A ReplayError counts even if it was caught."""
         if self.held_back is not None:
             await self.held_back.wait()
+        with contextlib.suppress(TimeoutError):  # it is now the run's fatal error
+            self.check_timeouts(None)
         self.close()
         self._is_concluded = True
         has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
@@ -241,6 +245,10 @@ class Run:
             if self.output is not None:
                 outcome = await self.output.finish(outcome)
             if self._fatal is not None:
+                if self.commits is not None and self.commits.stale:
+                    with contextlib.suppress(Exception):  # the failure must still be reported
+                        item = self.dropping(self.commits.stale, attempt_failed=False)
+                        await self.journal.write_in_order(item)
                 return outcome
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
@@ -258,7 +266,7 @@ class Run:
                     self.warn_once("output", DROPPED_OUTPUT)
             self.branches.close()
             self.raised.clear()
-            self._escaped = None
+            self._escaped = self.commits = None
             self._unwind = lambda: None  # the handler's task refers back to this run
 
     async def _drop_failures(self) -> bool:
@@ -324,6 +332,17 @@ class Run:
         if self.mistakes:
             raise self.mistakes[0]
         self.held.check_cancelled()
+
+    def check_timeouts(self, caller: Branch | None) -> None:
+        """End the attempt if a timeout has hidden a commit from the handler."""
+        if self.commits and self.is_recording and (error := self.commits.hidden(caller)):
+            self.break_with(error)
+
+    def may_have_committed(self, call: Call, slot: Slot) -> bool:
+        """Return whether an earlier run may have had the effect of an atomic step."""
+        is_announced = Aside.KEY_READ.key(slot) in self.history.asides
+        is_unknown = self.held.claim.handover is not None and (call.named or not self.source)
+        return (is_announced or is_unknown) and not self.history.has_last_failed(slot)
 
     def identify(self, call: Call) -> Call:
         """Return a call under its final identity. Only for one with a key or a `former` one."""

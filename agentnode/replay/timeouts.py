@@ -41,6 +41,7 @@ class _Waiter(NamedTuple):
 
     future: asyncio.Future[None]
     handle: asyncio.TimerHandle
+    awaited: asyncio.Future[Any] | None  # by `wait_for`, which cancels it
 
     def expired(self) -> bool:
         is_due = self.handle.when() <= self.future.get_loop().time() + _CLOCK_RESOLUTION_S
@@ -77,6 +78,16 @@ def expire(timer: Timer) -> None:
         timer.reschedule(asyncio.get_running_loop().time())
 
 
+def has_cancelled(timer: Timer) -> bool:
+    """Return whether a timeout has cancelled what it encloses, which `asyncio.wait` never does."""
+    if not isinstance(timer, _Waiter):
+        return timer.expired()
+    work = timer.awaited
+    if work is None or not (work.done() and timer.expired()):
+        return False
+    return work.cancelled() or isinstance(work.exception(), asyncio.CancelledError)  # a `gather`
+
+
 def has_sleeping_task(branches: Branches) -> bool:
     """Return whether a task is nothing but an `asyncio.sleep`, as the timer of a race is."""
     return any(getattr(one.work, "cr_code", None) is asyncio.sleep.__code__ for one in branches)
@@ -95,7 +106,7 @@ def _timers_of(work: Any) -> Iterator[Timer]:
         if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
             names = frame.f_locals
             if names.get("timeout_handle") is not None:
-                yield _Waiter(names["waiter"], names["timeout_handle"])
+                yield _Waiter(names["waiter"], names["timeout_handle"], names.get("fut"))
         yield from _entered(gc.get_referents(work), stacks)
         work = _awaited_by(work)
     # Those of exit stacks come last, because older journals number the timeouts without them.

@@ -32,7 +32,7 @@ from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.readings import Readings
 from agentnode.replay.changes.rounds import Rounds
 from agentnode.replay.changes.verifier import Role, Verdict, Verifier
-from agentnode.replay.history import PATH_KEY, History
+from agentnode.replay.history import PATH_KEY, Aside, History
 from agentnode.replay.journal import Journal
 from agentnode.replay.marking import Marker
 from agentnode.replay.marks import checkpoint_mark
@@ -128,6 +128,8 @@ class Guard:
             return True
         if visit.recorded_at == math.inf and (visit.commits or self.rounds.doubt):
             return True
+        if visit.call.perform and visit.call.named:
+            return True
         is_early = visit.passed < math.inf or any(one.is_open for one in self._unsettled)
         return visit.is_new and (is_early or any(self._verifier.unreached()))
 
@@ -144,6 +146,8 @@ class Guard:
         if own is not None and (taker := self._keeps.takers.get(own)) is not None:
             reason = f"{taker} was given entry {own.position}, which {visit} still needs"
             await self._park(visit, Change(reason, own, []))
+        if own is not None and visit.call.perform and self._has_other_arguments(visit, own):
+            await self._park(visit, parking.reused_key(visit, own))
         outlook = self._outlook(visit)
         if visit.is_new:
             self.readings.excuse_earlier_attempts(visit)
@@ -160,6 +164,18 @@ class Guard:
             if visit.is_new:
                 await self._check_commitment(visit, outlook)
             await self._commit(visit)
+
+    def _has_other_arguments(self, visit: Visit, fact: Fact) -> bool:
+        """Invariant 3, for an atomic step whose key may have committed with other arguments."""
+        history, slot = self._run.history, visit.slot
+        if not visit.call.named or visit.is_allowed or slot.failure is not None:
+            return False
+        recorded = fact.marks.values
+        if not fact.has_outcome and (token := history.failed_under.get(slot.scope)) is not None:
+            if (retried := history.asides.get(Aside.RETRIED.key(slot, token))) is None:
+                return False  # its last try has failed
+            recorded = json.loads(retried.outcome)
+        return recorded != visit.call.target
 
     async def admit_waits(self) -> bool:
         """Do the same for the waits that have begun, and return whether there were any. Holding

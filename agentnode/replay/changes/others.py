@@ -17,8 +17,9 @@ from agentnode.replay.changes.facts import Fact
 from agentnode.replay.changes.past import Past
 from agentnode.replay.changes.verifier import Role
 from agentnode.replay.hints import stable_part
-from agentnode.replay.history import History
+from agentnode.replay.history import Aside, History
 from agentnode.replay.journal import Journal
+from agentnode.replay.marks import ATOMIC
 from agentnode.replay.order import Order, Turn
 from coord.common import clock
 
@@ -120,7 +121,7 @@ class Others:
 
     def concerning(self, branch: str) -> Callable[[Fact], bool]:
         """Return a test for the commitments that a call in a branch has to answer for. It leaves
-        out those of a cancelled branch, and those that a running branch will answer for itself."""
+        out most of a cancelled branch, and those that a running branch will answer for itself."""
         branches = self._run.branches
         lineage = branches.lineage_of(branch)
         running = {one.hint for one in branches}.difference(lineage)
@@ -135,7 +136,7 @@ class Others:
                 hint not in lineage
                 and (hint if is_known else stable_part(hint)) in branches.cancelled
             ):
-                return False
+                return self._may_have_committed(fact)
             if fact.is_edited and fact.role is Role.DECISION:
                 return True
             if hint in running if is_known else stable_part(hint) in alike:
@@ -144,3 +145,11 @@ class Others:
             return fact.is_edited or branches.is_sequential or hint not in sleeping
 
         return concerns
+
+    def _may_have_committed(self, fact: Fact) -> bool:
+        """The handler concludes from a cancellation that an atomic step has had no effect."""
+        history = self._run.history
+        if ATOMIC not in fact.marks.flags and Aside.ENCLOSES.key(fact.slot) not in history.asides:
+            return False
+        failed = (one.scope for one in history.failures.values())
+        return fact.slot.scope not in failed

@@ -78,6 +78,15 @@ def other_arguments(visit: Visit, first: Fact, counterparts: Sequence[Fact]) -> 
     return change._replace(reason=f"{change.reason}.{cost} {_READ_IN_A_STEP}")
 
 
+def reused_key(visit: Visit, fact: Fact) -> Change:
+    """Describe an atomic step whose key has been used with other arguments."""
+    reason = (
+        f"{visit.call} has other arguments than in entry {fact.position}. If that transaction has"
+        " committed, --keep returns its outcome and does not write the new values"
+    )
+    return Change(reason if fact.is_edited else f"{reason}. {_READ_IN_A_STEP}", fact, [], visit)
+
+
 def replaced_steps(added: Sequence[Visit], skipped: Sequence[Fact]) -> Change:
     """Describe new steps that ran while recorded ones did not. Calls with equal arguments are
     paired first, and the others in order."""

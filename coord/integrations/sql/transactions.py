@@ -67,7 +67,8 @@ def transaction(
     return its outcome. An async handler awaits the call, and a plain one blocks.
 
     A plain `f` gets a `Session`. An `async def` gets an `AsyncSession`, and needs an async engine.
-    The step is identified, and its outcome is typed, as in `ctx.step`.
+    The step is identified, and its outcome is typed, as in `ctx.step`, except that a `key` never
+    answers for other arguments.
 
     `f` runs again after a serialization failure, a deadlock or a broken connection, so it should
     have no other effects. If the handler can observe an exception or a cancellation, nothing was
@@ -90,7 +91,9 @@ def transaction(
     def perform(execution: Execution) -> Awaitable[Any]:
         return _Transaction(execution, engine).outcome()
 
-    return atomic_step(ctx, perform, f, (None, *args), kwargs, key)  # None stands for the session
+    # The engines that `execution_options` derives from one engine share its dialect.
+    store = engine.dialect, str(engine.get_execution_options().get("schema_translate_map"))
+    return atomic_step(ctx, perform, f, (None, *args), kwargs, key, store)  # None is the session
 
 
 def _is_async(function: Any) -> bool:
