@@ -59,6 +59,7 @@ def atomic_step(
     ctx._check_process()
     run = ctx._run
     origin = run.origin(function)
+    run.commits = commits = run.commits or Commits()
     executions: list[Execution] = []
     task: asyncio.Task[Any] | None = None
     cancels = 0
@@ -70,7 +71,7 @@ def atomic_step(
         if found.named:
             target = digest(f"{[*map(plain_text, given_values(found).values())]}{captured}", 12)
             found = found._replace(target=target)
-        _check_distinct(run, found, origin.site, store)
+        _check_distinct(run, commits, found, origin.site, store)
         return found._replace(perform=start)
 
     def start(call: Call) -> Any:
@@ -100,7 +101,7 @@ def atomic_step(
         task = asyncio.current_task()
         cancels = 0 if task is None else task.cancelling()
         with no_error_after_commit():
-            return await ctx._new_call(run, call(), origin).step()
+            return await ctx._new_call(run, call(), origin).atomic_step(commits)
 
     return run.to_await(step(), origin)
 
@@ -115,10 +116,11 @@ def _captured(run: Run, function: object) -> dict[str, Any]:
     return captured_values(function, run.marker.shared)
 
 
-def _check_distinct(run: Run, call: Call, site: str, store: tuple[object, str]) -> None:
+def _check_distinct(
+    run: Run, commits: Commits, call: Call, site: str, store: tuple[object, str]
+) -> None:
     """End the attempt if an earlier call has the same key, or the same line and identity, but is
     another call. Only their order would tell them apart, and the next run may have another."""
-    run.commits = commits = run.commits or Commits()
     text, objects = call.target + store[1], [store[0], *_objects_of(run, call)]
     at = call.identity, "" if call.named else site
     first_text, first = commits.objects.setdefault(at, (text, objects))

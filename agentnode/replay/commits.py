@@ -6,7 +6,8 @@ the retry replays the commit."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Branch
@@ -22,6 +23,8 @@ class Commits:
         self.enclosing: set[str] = set()  # the steps in which an atomic one has returned
         self.objects: dict[tuple[str, str], tuple[str, Sequence[object]]] = {}  # of the first calls
         self.stale: list[str] = []  # the keys of the cancellations that the retry must not replay
+        # For each open step, a future that ends with it, and the timeouts of its ancestors.
+        self.open: dict[asyncio.Future[None], Callable[[], Mapping[str, Timer]]] = {}
         self._watched: dict[Timer, tuple[Branch, Call]] = {}  # with the branch that has set it
         self._cancelled: dict[Timer, list[str]] = {}
 
@@ -40,6 +43,13 @@ class Commits:
         """Note that the entry `key` records a cancellation under these expired timeouts."""
         for timer in timers:
             self._cancelled.setdefault(timer, []).append(key)
+
+    async def settled(self) -> None:
+        """Wait for the atomic steps that a timeout has cancelled. A `gather` raises as soon as one
+        of its branches has ended, while another may still be committing."""
+        for ended, timers in list(self.open.items()):
+            if any(map(timeouts.has_cancelled, timers().values())):
+                await asyncio.wait([ended])
 
     def hidden(self, caller: Branch | None) -> TimeoutError | None:
         """Return the error for a commit that a timeout has hidden, if there is one. A branch that

@@ -32,7 +32,7 @@ from agentnode.replay.asides import (
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.commits import hidden_commit
+from agentnode.replay.commits import Commits, hidden_commit
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.history import Aside
@@ -76,6 +76,18 @@ class DurableCall:
     def step(self) -> Coroutine[Any, Any, Any]:
         """Return the outcome of a step."""
         return self._observe(self._decode, self._run_step)
+
+    async def atomic_step(self, commits: Commits) -> Any:
+        """Do the same for an atomic step, and report it to `commits`."""
+        ended = asyncio.get_running_loop().create_future()
+        commits.open[ended] = lambda: self._outer_timeouts
+        try:
+            value = await self.step()
+        finally:
+            del commits.open[ended]
+            ended.cancel()
+        commits.returned(self._call, self._origin.scope, self._branch, self._outer_timeouts)
+        return value
 
     def once(self, repeatable: bool) -> Coroutine[Any, Any, Any]:
         """Return the outcome of an effect."""
@@ -122,6 +134,8 @@ class DurableCall:
         self, read: Callable[[JournalEntry], Any], perform: Callable[[], Awaitable[Any]]
     ) -> Any:
         run = self._run
+        if run.commits is not None:
+            await run.check_timeouts(run.branches.running())
         if run.held_back is not None:
             await run.held_back.wait()
         run.check()
@@ -130,8 +144,6 @@ class DurableCall:
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
         self._branch = run.branches.of(task) if run.order.is_open else None
-        if run.commits is not None:
-            run.check_timeouts(self._branch)
         if self._branch is not None and self._branch.parent is not None:
             # A parent may leave the block of its timeout before this call learns of it.
             self._timeouts_at_start = timers = timeouts.around(self._branch.parent)
@@ -163,8 +175,8 @@ class DurableCall:
             self._turn.finish()
             run.end(self._call, visit)
         run.observe(self._call, self._origin, self._outcome)
-        if self._timeouts_at_start or call.perform:
-            self._note_timeouts()
+        if self._timeouts_at_start:
+            self._warn_of_unrecorded_timeout()
         return value
 
     @property
@@ -182,9 +194,7 @@ class DurableCall:
         assert self._run.services.hold is not None
         return await self._run.services.hold(self._slot)
 
-    def _note_timeouts(self) -> None:
-        if self._call.perform is not None and (commits := self._run.commits) is not None:
-            commits.returned(self._call, self._origin.scope, self._branch, self._outer_timeouts)
+    def _warn_of_unrecorded_timeout(self) -> None:
         expired = [one for one in self._timeouts_at_start.values() if one.expired()]
         if len(expired) > len(self._expired_at_start) and not self._was_cancelled:
             self._run.warn_once("timeout", f"{self._call} {timeouts.UNRECORDED}")

@@ -215,7 +215,7 @@ class Run:
         if self.held_back is not None:
             await self.held_back.wait()
         with contextlib.suppress(TimeoutError):  # it is now the run's fatal error
-            self.check_timeouts(None)
+            await self.check_timeouts(None)
         self.close()
         self._is_concluded = True
         has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
@@ -333,9 +333,12 @@ class Run:
             raise self.mistakes[0]
         self.held.check_cancelled()
 
-    def check_timeouts(self, caller: Branch | None) -> None:
+    async def check_timeouts(self, caller: Branch | None) -> None:
         """End the attempt if a timeout has hidden a commit from the handler."""
-        if self.commits and self.is_recording and (error := self.commits.hidden(caller)):
+        if (commits := self.commits) is None or not self.is_recording:
+            return
+        await commits.settled()
+        if self.is_recording and (error := commits.hidden(caller)):
             self.break_with(error)
 
     def may_have_committed(self, call: Call, slot: Slot) -> bool:

@@ -136,13 +136,15 @@ async def test_a_handler_that_has_the_outcome_may_catch_a_timeout(cluster, lite,
     assert (await deploys.result(), lite.texts()) == ("timed out", ["tea"])
 
 
-async def test_a_timeout_around_a_gather_during_the_commit(cluster, lite, monkeypatch):
+@pytest.mark.parametrize("is_durable", [False, True])
+async def test_a_timeout_around_a_gather_during_the_commit(cluster, lite, monkeypatch, is_durable):
     deploys, slow, impatient = Deploys(cluster), Slow(lite.engine), Impatient()
 
     async def handle(ctx):
         try:
             async with asyncio.timeout(3_600) as impatient.timeout:
-                await slow.gather(ctx)
+                other = ctx.step(slow.work) if is_durable else slow.work()
+                await asyncio.gather(slow.book(ctx), other)
         except TimeoutError:
             return "timed out"
         return "booked"
@@ -153,3 +155,25 @@ async def test_a_timeout_around_a_gather_during_the_commit(cluster, lite, monkey
         await deploys.result()
     await resume(deploys, handle)
     assert (await deploys.result(), lite.texts()) == ("booked", ["tea"])
+
+
+async def test_a_timeout_around_a_gather_before_the_commit_can_be_caught(cluster, lite):
+    deploys, impatient = Deploys(cluster), Impatient()
+
+    def slow(session) -> None:
+        book(session, "tea")
+        impatient.expire_from_thread()
+        asyncio.run_coroutine_threadsafe(asyncio.sleep(0), impatient.loop).result()
+
+    async def handle(ctx):
+        try:
+            async with asyncio.timeout(3_600) as impatient.timeout:
+                await asyncio.gather(transaction(ctx, lite.engine, slow), asyncio.sleep(300))
+        except TimeoutError:
+            await ctx.wait("approved")
+            return "timed out"
+        return "booked"
+
+    await deploys.deploy(handle)
+    await deploys.signal()
+    assert (await deploys.result(), lite.texts()) == ("timed out", [])

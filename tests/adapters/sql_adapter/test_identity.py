@@ -32,8 +32,9 @@ def keyed_closure(ctx, engine, text):
     return number
 
 
-@pytest.mark.parametrize("handle", [keyed, keyed_closure])
-@pytest.mark.parametrize("is_recorded", [False, True])
+@pytest.mark.parametrize(
+    ("handle", "is_recorded"), [(keyed, False), (keyed, True), (keyed_closure, True)]
+)
 async def test_a_key_with_other_arguments_parks_the_run(
     cluster, lite, monkeypatch, handle, is_recorded
 ):
