@@ -12,6 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import grpc
+import psutil
+import pytest
 
 from coord.pb import session_pb2, session_pb2_grpc
 from coord.security.channels import INSECURE, Security, blocking_channel
@@ -39,6 +41,8 @@ class LoneNode:
         return self._log.read_text(errors="replace")
 
     def _status(self, name: str) -> int:
+        if sys.platform != "linux":
+            pytest.skip("reads a node's memory from /proc")
         for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines():
             if line.startswith(f"{name}:"):
                 return int(line.split()[1])
@@ -50,7 +54,7 @@ class LoneNode:
 
     def open_files(self) -> int:
         """How many files and connections it has open."""
-        return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
+        return psutil.Process(self.process.pid).num_fds()
 
     def peak_bytes(self) -> int:
         """The most memory it ever had."""
@@ -73,7 +77,7 @@ def lone_node(
         *("--cluster-id", "t", "--data-dir", str(directory / "data")),
         *("--member", f"n1=127.0.0.1:{free_port()},{address}", *more),
     ]
-    limit = ("prlimit", f"--nofile={limit_of_files}") if limit_of_files else ()
+    limit = ("sh", "-c", f'ulimit -n {limit_of_files} && exec "$@"', "sh") if limit_of_files else ()
     with (
         log.open("wb") as output,
         subprocess.Popen([*limit, *argv], stderr=output, stdout=output) as process,

@@ -10,6 +10,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import psutil
+
 from coord.client import Client
 from coord.client.transport.errors import CoordError, FailedPreconditionError
 from coord.core.tasks.legacy import WORKFLOW_LEVEL
@@ -115,8 +117,8 @@ class MixedCluster:
 
     def _note(self, *node_ids: str, build: Build) -> None:
         for node_id in node_ids:
-            environment = Path(f"/proc/{self.cluster.pids[node_id]}/environ").read_bytes()
-            assert f"PYTHONPATH={build.root}".encode() in environment.split(b"\0")
+            environment = psutil.Process(self.cluster.pids[node_id]).environ()
+            assert environment["PYTHONPATH"] == str(build.root)
             self.builds[node_id] = build
 
 

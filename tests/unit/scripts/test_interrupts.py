@@ -14,6 +14,7 @@ import pytest
 
 from tests.support.ports import free_port
 
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads signal masks from /proc")
 ROOT = Path(__file__).resolve().parents[3]
 SIGINT_BIT = 1 << (signal.SIGINT - 1)
 # Runs its arguments as a background job of a shell would be run.
