@@ -57,9 +57,16 @@ def reads_in(source: str) -> list[str]:
     return [ast.unparse(node) for node in nodes if _reads(node)]
 
 
+def _dotted(node: ast.AST) -> str:
+    """Return a name such as `sys.stdin`, with `?` for other expressions. `ast.unparse` is slow."""
+    if isinstance(node, ast.Attribute):
+        return f"{_dotted(node.value)}.{node.attr}"
+    return node.id if isinstance(node, ast.Name) else "?"
+
+
 def _reads(node: ast.AST) -> bool:
     if isinstance(node, ast.Attribute):
-        owner = ast.unparse(node.value)
+        owner = _dotted(node.value)
         return (
             (node.attr in {"read_text", "read_bytes"} and owner != "textfiles")
             or (owner == "sys.stdin" and node.attr != "isatty")
@@ -67,14 +74,14 @@ def _reads(node: ast.AST) -> bool:
             or owner in {"tomllib", "fileinput"}
         )
     if isinstance(node, ast.For | ast.comprehension):
-        return ast.unparse(node.iter) == "sys.stdin"
+        return _dotted(node.iter) == "sys.stdin"
     return isinstance(node, ast.Call) and _call_reads(node)
 
 
 def _call_reads(call: ast.Call) -> bool:
-    name, keywords = ast.unparse(call.func), {one.arg for one in call.keywords}
+    name, keywords = _dotted(call.func), {one.arg for one in call.keywords}
     values = [*call.args, *[one.value for one in call.keywords]]
-    if "cafile" in keywords or "sys.stdin" in map(ast.unparse, call.args):
+    if "cafile" in keywords or "sys.stdin" in map(_dotted, call.args):
         return True
     modes = [str(one.value) for one in values if isinstance(one, ast.Constant)]
     modes = [one for one in modes if re.fullmatch("[rwax][bt+]*", one)]

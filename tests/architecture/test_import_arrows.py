@@ -467,8 +467,18 @@ def known_modules() -> frozenset[str]:
 @cache
 def read_module(path: Path) -> tuple[frozenset[str], frozenset[str]]:
     """What the file imports, and what of gRPC it uses to connect: each file is parsed once."""
-    nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
-    return frozenset(_imports(path, nodes)), frozenset(connects(nodes))
+    source = path.read_text(encoding="utf-8")
+    tree = ast.parse(source)
+    used = connects(list(ast.walk(tree))) if any(name in source for name in CONNECTIONS) else ()
+    return frozenset(_imports(path, statements(tree))), frozenset(used)
+
+
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield all nested statements. This skips expressions, which are most of a syntax tree."""
+    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for inner in getattr(node, field, ()):
+            yield inner
+            yield from statements(inner)
 
 
 def imports(path: Path) -> frozenset[str]:
@@ -576,7 +586,7 @@ def test_an_upward_import_is_found(package: str, lower: str, higher: str) -> Non
 )
 def test_a_hidden_upward_import_is_found(source: str) -> None:
     path = ROOT / "coord/core/tasks/tables.py"
-    imported = _imports(path, ast.walk(ast.parse(source)))
+    imported = _imports(path, statements(ast.parse(source)))
     assert upward_imports("coord.core", module_name(path), imported) == ["coord.core.boards.store"]
 
 
