@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import random
 import sys
 from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import nullcontext
@@ -63,20 +64,21 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 
 @pytest.fixture(scope="session", autouse=True)
-def stalls(pytestconfig: pytest.Config) -> Iterator[None]:
-    from tests.support.stalls import stalled  # once its asserts are registered
+def session_options(pytestconfig: pytest.Config) -> Iterator[None]:
+    """One fixture for all of them, because pytest looks up each autouse fixture for every test."""
+    from tests.support.references import hold_by_reference  # once their asserts are registered
+    from tests.support.stalls import stalled
 
+    # scripts/test fixes the order of sets in this process. Nodes and workers need different hash
+    # seeds, or no test would notice that replicas or replays depend on that order.
+    if not os.environ.get("TEST_MUTANT"):
+        os.environ.pop("PYTHONHASHSEED", None)
     stall_ms = pytestconfig.getoption("--stall-ms")
-    with stalled(stall_ms) if stall_ms else nullcontext():
-        yield
-
-
-@pytest.fixture(scope="session", autouse=True)
-def references(pytestconfig: pytest.Config) -> Iterator[None]:
-    from tests.support.references import hold_by_reference  # once its asserts are registered
-
     min_bytes = pytestconfig.getoption("--reference-bytes")
-    with hold_by_reference(min_bytes) if min_bytes else nullcontext():
+    with (
+        stalled(stall_ms) if stall_ms else nullcontext(),
+        hold_by_reference(min_bytes) if min_bytes else nullcontext(),
+    ):
         yield
 
 
@@ -140,3 +142,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.get_closest_marker("long") is not None:
             item.add_marker(skip)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Seed the `random` module and the fixture `cluster`, unless the run has `--long`. A marker's
+    seed and `--cluster-seed` take precedence."""
+    if item.config.getoption("--long"):
+        return
+    random.seed(0)
+    if "cluster" in getattr(item, "fixturenames", ()):
+        marker = item.get_closest_marker("cluster")
+        options = {"seed": 0, **(marker.kwargs if marker else {})}
+        item.add_marker(pytest.mark.cluster(**options), append=False)

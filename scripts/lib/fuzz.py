@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import hashlib
 import importlib.util
+import math
 import random
 import sys
 import time
@@ -50,11 +51,16 @@ def main() -> int:
 
 
 def mutate(
-    run: Callable[[bytes], object], seeds: Sequence[bytes], seed: int, until: float
+    run: Callable[[bytes], object],
+    seeds: Sequence[bytes],
+    seed: int,
+    until: float = math.inf,
+    max_runs: float = math.inf,
 ) -> tuple[int, str | None]:
-    """Feed changed seeds until a time of `time.monotonic`. Return how many, and the first fault."""
+    """Feed changed seeds until a time of `time.monotonic`, or `max_runs` times. Return how many,
+    and the first fault."""
     chance, runs = random.Random(seed), 0
-    while time.monotonic() < until:
+    while runs < max_runs and time.monotonic() < until:
         data = changed(chance, chance.choice(seeds))
         runs += 1
         try:

@@ -73,7 +73,7 @@ async def test_it_asks_first_tests_that_cluster_and_leaves_only_other_data(tmp_p
         assert (code, "pass --yes" in err, out.exists()) == (2, True, False), err
 
         options = ("--yes", "--duration", "3", "-o", "json", "--fault-command", "echo $CHAOS_FAULT")
-        async with chaos(cluster, out, *options) as process:
+        async with chaos(cluster, out, "--seed", "1", *options) as process:
             code, printed, err = await ended(process)
         assert code == 0, printed + err
         results = json.loads(printed)

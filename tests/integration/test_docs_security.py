@@ -46,7 +46,8 @@ class Workstation(Shell):
         super().__init__((), ssh=self.ssh, scp=self.scp, export=self.export, echo=self.echo)
         self.programs.update(external)
         self.variables["PWD"] = os.getcwd()
-        self.network = f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
+        unseeded = random.SystemRandom()  # two suites may run at once
+        self.network = f"127.{unseeded.randrange(1, 255)}.{unseeded.randrange(255)}."
         self.nodes: list[Node] = []
         self._stack, self._monkeypatch = stack, monkeypatch
 

@@ -15,7 +15,11 @@ from scripts.lib.fuzz_targets import TARGETS
 from tests.support.garbage import UNARY_METHODS, code_of, garbage
 from tests.support.secured import ADMIN, Person, secured_node
 
-SHORT_S = 0.3
+# Counts rather than a duration, so that every machine tries the same inputs.
+SHORT_RUNS = dict.fromkeys(TARGETS, 5_000) | {
+    **dict.fromkeys(("frames", "handshakes", "requests", "entries", "journal", "tokens"), 20_000),
+    **dict.fromkeys(("snapshots", "workflows", "backups", "cron"), 500),
+}
 LONG_S = 3_600.0
 NOTHING = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN}
 KEYS = (
@@ -33,12 +37,12 @@ def any_metadata(rng: random.Random) -> list[tuple[str, str]]:
     return [(rng.choice(KEYS), rng.choice((*VALUES, text, text))) for _ in range(rng.randint(0, 4))]
 
 
-def no_fault(name: str, seconds: float) -> None:
+def no_fault(name: str, **limit: float) -> None:
     target = TARGETS[name]
     seeds = list(target.seeds())
     for seed in seeds:
         target.run(seed)
-    runs, fault = mutate(target.run, seeds, 0, time.monotonic() + seconds)
+    runs, fault = mutate(target.run, seeds, 0, **limit)
     assert fault is None, fault
     assert runs
 
@@ -46,14 +50,14 @@ def no_fault(name: str, seconds: float) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", TARGETS)
 def test_readers_refuse_what_they_cannot_read(name: str) -> None:
-    no_fault(name, SHORT_S)
+    no_fault(name, max_runs=SHORT_RUNS[name])
 
 
 @pytest.mark.long
 @pytest.mark.timeout(2 * LONG_S)
 @pytest.mark.parametrize("name", TARGETS)
 def test_readers_refuse_it_for_an_hour(name: str) -> None:
-    no_fault(name, LONG_S)
+    no_fault(name, until=time.monotonic() + LONG_S)
 
 
 @pytest.mark.slow

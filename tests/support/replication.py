@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from random import Random, getrandbits
 
 from chaos.sim.nodes.machine import LogMachine
 from coord.replication.host.replicator import PySyncObjReplicator
@@ -73,7 +74,10 @@ class RealCluster:
             data_dir=str(self._path / node_id),
             replica=replace(self._settings),
         )
-        replicator = PySyncObjReplicator(config, machine, fs=self._file_systems.get(node_id))
+        rng = Random(getrandbits(64))  # follows the test's seed
+        replicator = PySyncObjReplicator(
+            config, machine, fs=self._file_systems.get(node_id), rng=rng
+        )
         replicator.on_fatal(lambda error: self.failures.__setitem__(node_id, error))
         await replicator.start()
         self.replicators[node_id] = replicator

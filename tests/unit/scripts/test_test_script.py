@@ -24,7 +24,7 @@ case "$*" in *" $FAILING "*) exit 1 ;; esac
 ENDLESS = f"""#!{sys.executable} -S
 import os, signal, sys, time
 signal.signal(signal.SIGINT, lambda *_: sys.exit("interrupted"))
-if "--collect-only" not in sys.argv:
+if not {{"--collect-only", "compileall"}} & set(sys.argv):
     open(f"running-{{os.getpid()}}", "w").close()
     time.sleep(600)
 """
