@@ -8,12 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-import operator
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from itertools import islice
 from types import FunctionType, MethodType
-from typing import Any, Final, NoReturn
+from typing import Any, NoReturn
 
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.handler.child_handles import blocking
@@ -31,17 +29,16 @@ from agentnode.replay.asides import key_read_items
 from agentnode.replay.calls import Call as Call  # noqa: PLC0414
 from agentnode.replay.calls import Kind, step_of
 from agentnode.replay.commits import Commits
-from agentnode.replay.hints import SCALARS, digest
+from agentnode.replay.hints import digest
 from agentnode.replay.history import Aside
-from agentnode.replay.identities import all_fields, has_fields
+from agentnode.replay.identities import has_fields
+from agentnode.replay.likeness import Likeness, all_match, likenesses
 from agentnode.replay.matching import WAITS_LEVEL
-from agentnode.replay.mutations import IMMUTABLE, SEPARATOR, Containers
+from agentnode.replay.mutations import SEPARATOR, Containers
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.reads import SKIPPED_EFFECT
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope, current_step
-
-_MAX_VALUES: Final = 1_000  # that are searched for objects, in one call
 
 
 def atomic_step(
@@ -121,14 +118,10 @@ def _check_distinct(
 ) -> None:
     """End the attempt if an earlier call has the same key, or the same line and identity, but is
     another call. Only their order would tell them apart, and the next run may have another."""
-    text, objects = call.target + store[1], [store[0], *_objects_of(run, call)]
+    text, objects = call.target + store[1], [Likeness(store[0]), *_objects_of(run, call)]
     at = call.identity, "" if call.named else site
     first_text, first = commits.objects.setdefault(at, (text, objects))
-    if (
-        text != first_text
-        or len(objects) != len(first)
-        or any(map(operator.is_not, objects, first))
-    ):
+    if text != first_text or not all_match(first, objects):
         how = "key, but other arguments or" if call.named else "line and plain data, but"
         run.break_with(
             ReplayError(
@@ -139,27 +132,17 @@ def _check_distinct(
         )
 
 
-def _objects_of(run: Run, call: Call) -> Iterator[object]:
-    """Yield the objects that a call uses, and that its identity does not cover."""
+def _objects_of(run: Run, call: Call) -> list[Likeness]:
+    """Return the objects that a call uses, and that its identity does not cover."""
     function = inner_function(call.function)
     values = [*given_values(call).values()] if call.named else []
     if type(function) is MethodType:
         values.append(function.__self__)
         function = function.__func__
     is_nested = type(function) is FunctionType and "<" in function.__qualname__
-    yield function.__code__ if is_nested and id(function) not in run.marker.shared else function
+    code = function.__code__ if is_nested and id(function) not in run.marker.shared else function
     values += captured_values(function, ()).values()
-    for value in islice(values, _MAX_VALUES):  # it also yields the values that are appended
-        if type(value) in IMMUTABLE or isinstance(value, SCALARS):
-            continue
-        is_data = has_fields(value) or isinstance(value, dict | list | tuple | set | frozenset)
-        if not is_data or id(value) in run.marker.shared:
-            yield value
-        elif len(values) < _MAX_VALUES:
-            members = all_fields(value) if has_fields(value) else value
-            values += islice(
-                members.values() if isinstance(members, dict) else members, _MAX_VALUES
-            )
+    return [Likeness(code), *likenesses(values, run.marker.shared)]
 
 
 class Execution:

@@ -143,8 +143,9 @@ class EventsDeclarer:
         if is_denied:
             command = self._command(queue)
             text += (
-                ". The worker needs `read` and `work` on the queue and `submit` on the topic."
-                f" Without the last, or to replace an operator's topic, let one run `{command}`"
+                ". The worker needs `read` and `work` on the queue and `submit` on the topic, and"
+                " `read` on workers to replace another topic. Without the last two, or to replace"
+                f" an operator's topic, let one run `{command}`"
             )
         self._fail(queue, text, error.reason, is_fatal=is_denied or error.reason == "LEVEL_TOO_LOW")
 

@@ -172,6 +172,16 @@ async def test_the_old_workers_of_a_rolling_deploy_leave_the_new_topic():
         assert await topic_of(cluster) == "old"
 
 
+@pytest.mark.parametrize("before", ["", "events"])
+async def test_a_rolling_deploy_may_rename_every_task_type(before):
+    async with checked_cluster(roles=["worker"]) as cluster:
+        cluster.work(application(before)[0])
+        await cluster.advance(1)
+        cluster.work(neighbor("events"), workers=2)
+        await cluster.advance(31)
+        assert await topic_of(cluster) == "events"
+
+
 async def test_the_topic_follows_a_promotion_and_a_rollback():
     async with checked_cluster() as cluster:
         cluster.work(application("old", version="1")[0])
