@@ -1,9 +1,15 @@
-"""The builds of the releases, once for all tests here. Tests are skipped where there is no git."""
+"""The builds and clusters of the releases. Tests are skipped where there is no git."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from pathlib import Path
+
 import pytest
 
+from coord.localcluster import LocalCluster
+from tests.compat.rolling import Start
+from tests.support.mixed_cluster import MixedCluster
 from tests.support.old_build import OLD_COMMITS, Build, extract, why_missing
 
 
@@ -18,3 +24,20 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Build]:
 @pytest.fixture(scope="session", params=OLD_COMMITS)
 def old(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:
     return releases[request.param]
+
+
+@pytest.fixture
+def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    """Start a cluster of a release, with or without snapshots. Clients are its administrator."""
+
+    def started(old: Build, snapshots: bool, size: int) -> MixedCluster:
+        settings = {"state_check_interval_ms": 1_000}
+        if snapshots:
+            settings |= {"snapshot_entries": 100, "keep_entries": 50}
+        nodes = MixedCluster(tmp_path / "cluster", old, settings, size)
+        if nodes.cluster.credentials_file is not None:
+            monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
+        return nodes
+
+    yield started
+    LocalCluster(tmp_path / "cluster").down(grace_ms=0, wipe=True)

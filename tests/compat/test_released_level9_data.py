@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,8 @@ from tests.support.chat import Site
 from tests.support.webhooks import deliver
 
 pytestmark = pytest.mark.slow
+
+Connect = Callable[[str], Client]  # makes a client for a token
 
 
 @pytest.fixture
@@ -49,7 +52,6 @@ async def check_repeated_requests(client: Client, facts: Facts) -> None:
     assert (await deliver(app.github, {"title": "hook"})).is_success
     hooked = (await client.tasks.search(type="triage")).tasks
     assert [one.task_id for one in hooked] == [facts["hooked"]]
-    await app.reindex.submit("home", "Hello")  # it replaces the debounced task
 
 
 async def finish_approvals(client: Client, facts: Facts) -> None:
@@ -66,7 +68,6 @@ async def finish_tasks(client: Client, facts: Facts) -> None:
     assert f"no response for {await result_of(client, facts['transfer'])}" in facts["provider_key"]
     await client.tasks.signal(facts["hooked"], "continue")
     assert await result_of(client, facts["hooked"]) == "hook"
-    assert await client.tasks.result(facts["debounced"], 60_000) == b'"Hello"'
     assert await result_of(client, facts["collect"]) == ["A", "A"]
     assert [one.json() for one in await client.topics.fetch("letters", "reader", 2)] == ["B"]
 
@@ -92,6 +93,42 @@ async def finish_chat() -> None:
     assert history.startswith("history|history|tea|Let me look.")
 
 
+async def repeat_and_decide(client: Client, connect: Connect, facts: Facts) -> None:
+    await check_repeated_requests(client, facts)
+    async with connect(facts["ann"]) as ann:
+        with pytest.raises(PermissionDeniedError):
+            await ann.tasks.decide(facts["undecided"], "send", approve=True)
+    async with connect((await client.auth.create_token("max")).text) as manager:
+        await manager.tasks.decide(facts["undecided"], "send", approve=True)
+
+
+async def finish_work(client: Client, facts: Facts) -> None:
+    async with working(client, app.agent):
+        await finish_approvals(client, facts)
+        await finish_tasks(client, facts)
+        await finish_messages(client)
+        await finish_chat()
+        assert paid == []
+        await client.limits.set_key_budget("tokens", "bob", None)
+        await until(partial(app.is_in, client, facts["over_budget"], TaskState.SUSPENDED))
+    assert paid == ["bob"]
+
+
+async def finish_edited_runs(client: Client, connect: Connect, facts: Facts) -> None:
+    await client.tasks.resolve(facts["parked"], keep=True)
+    await client.tasks.signal(facts["rerun"], "reviewed")  # the rerun discarded the first
+    for name in ("parked", "also_parked", "kept", "continued", "rerun"):
+        await client.tasks.signal(facts[name], "published")
+    async with working(client, app.edited):
+        for name in ("parked", "kept", "continued"):
+            assert await result_of(client, facts[name]) == "brief"
+        assert await result_of(client, facts["rerun"]) == "generous"
+        await until(partial(app.is_parked, client, facts["also_parked"]))
+    async with connect(facts["admin"]) as rollback, working(rollback, app.original):
+        assert await result_of(client, facts["also_parked"]) == "brief"
+    assert paid == ["generous"]
+
+
 @pytest.mark.parametrize("raise_level", [False, True])
 @pytest.mark.parametrize("source", ["directory", "backup"])
 async def test_the_work_finishes(
@@ -100,22 +137,12 @@ async def test_the_work_finishes(
     async with upgraded(facts, tmp_path, source, raise_level) as (client, connect, state, clocks):
         assert serial_of(facts["undecided"]) in journal_of(state).storage.sealed
         await check_records(client, facts)
-        await check_repeated_requests(client, facts)
-        async with connect(facts["ann"]) as ann:
-            with pytest.raises(PermissionDeniedError):
-                await ann.tasks.decide(facts["undecided"], "send", approve=True)
-        async with connect((await client.auth.create_token("max")).text) as manager:
-            await manager.tasks.decide(facts["undecided"], "send", approve=True)
+        await repeat_and_decide(client, connect, facts)
+        await app.reindex.submit("home", "Hello")  # it replaces the debounced task
         await clocks.skip(client, 2)
+        await finish_work(client, facts)
         async with working(client, app.agent):
-            await finish_approvals(client, facts)
-            await finish_tasks(client, facts)
-            await finish_messages(client)
-            await finish_chat()
-            assert paid == []
-            await client.limits.set_key_budget("tokens", "bob", None)
-            await until(partial(app.is_in, client, facts["over_budget"], TaskState.SUSPENDED))
-        assert paid == ["bob"]
+            assert await client.tasks.result(facts["debounced"], 60_000) == b'"Hello"'
 
 
 @pytest.mark.parametrize("raise_level", [False, True])
@@ -124,15 +151,4 @@ async def test_parked_and_resolved_runs_finish(
     facts: Facts, tmp_path: Path, source: str, raise_level: bool
 ) -> None:
     async with upgraded(facts, tmp_path, source, raise_level) as (client, connect, *_):
-        await client.tasks.resolve(facts["parked"], keep=True)
-        await client.tasks.signal(facts["rerun"], "reviewed")  # the rerun discarded the first
-        for name in ("parked", "also_parked", "kept", "continued", "rerun"):
-            await client.tasks.signal(facts[name], "published")
-        async with working(client, app.edited):
-            for name in ("parked", "kept", "continued"):
-                assert await result_of(client, facts[name]) == "brief"
-            assert await result_of(client, facts["rerun"]) == "generous"
-            await until(partial(app.is_parked, client, facts["also_parked"]))
-        async with connect(facts["admin"]) as rollback, working(rollback, app.original):
-            assert await result_of(client, facts["also_parked"]) == "brief"
-        assert paid == ["generous"]
+        await finish_edited_runs(client, connect, facts)

@@ -11,7 +11,7 @@ import re
 import shutil
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from importlib.metadata import version
@@ -23,18 +23,14 @@ import pytest
 from agentnode import RegistryRunner, Worker, WorkerConfig
 from coord.client import Client, OutputChunk, PermissionDeniedError, TaskState
 from coord.client.schedules.types import due_time_in
-from coord.client.transport.errors import FailedPreconditionError
-from coord.core.base.levels import HIGHEST_LEVEL
-from coord.localcluster import LocalCluster
 from coord.security.credentials import load_credentials
 from tests.compat import in_flight, live_work
 from tests.compat import test_released_data as released
 from tests.compat.agent_tool import registry
-from tests.support.acknowledged_load import AcknowledgedLoad, losses
+from tests.compat.rolling import Start, raised, roll, under_load, versions, works
 from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
-from tests.support.doctor import findings_of, has
-from tests.support.faults import acknowledged_more, endpoints, equal_digests, lead
-from tests.support.mixed_cluster import Churn, MixedCluster
+from tests.support.faults import endpoints, lead
+from tests.support.mixed_cluster import MixedCluster
 from tests.support.old_build import NEW, RELEASES, Build
 from tests.support.waiting import eventually
 
@@ -49,71 +45,6 @@ IN_CI = [
 ]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
-
-Load = tuple[AcknowledgedLoad, Churn]
-Start = Callable[[Build, bool, int], MixedCluster]
-
-
-@pytest.fixture
-def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """Start a cluster of a release, with or without snapshots. Clients are its administrator."""
-
-    def started(old: Build, snapshots: bool, size: int) -> MixedCluster:
-        settings = {"state_check_interval_ms": 1_000}
-        if snapshots:
-            settings |= {"snapshot_entries": 100, "keep_entries": 50}
-        nodes = MixedCluster(tmp_path / "cluster", old, settings, size)
-        if nodes.cluster.credentials_file is not None:
-            monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
-        return nodes
-
-    yield started
-    LocalCluster(tmp_path / "cluster").down(grace_ms=0, wipe=True)
-
-
-@asynccontextmanager
-async def under_load(nodes: MixedCluster) -> AsyncIterator[Load]:
-    """Clients work meanwhile; afterwards nothing is lost, and all states are the same."""
-    cluster = nodes.cluster
-    load = AcknowledgedLoad(endpoints(cluster), submitters=1, workers=1, pause_s=0.25)
-    churn = Churn(cluster, nodes.level)
-    load.start()
-    try:
-        yield load, churn
-    finally:
-        await asyncio.gather(load.stop(), churn.stop())
-    assert await losses(endpoints(cluster), load.memory) == []
-    await equal_digests(cluster)
-    for node_id in cluster.node_ids:
-        text = cluster.log_path(node_id).read_text()
-        assert "replica_failed" not in text, f"{node_id}: {text[-2_000:]}"
-        assert "replica_states_differ" not in text, f"{node_id}: {text[-2_000:]}"
-
-
-async def works(load: AcknowledgedLoad, churn: Churn) -> None:
-    await asyncio.gather(acknowledged_more(load, 2, within_s=60), churn.goes_on(1))
-
-
-async def raise_refused(cluster: LocalCluster, behind: str, old: Build) -> None:
-    """While a member of the old build is there, and it says which."""
-    async with Client(endpoints(cluster), name="operator") as client:
-        with pytest.raises(
-            FailedPreconditionError, match=rf"{behind} supports {old.level}"
-        ) as raised:
-            await client.cluster.raise_level()
-    assert raised.value.reason == "MEMBERS_BEHIND"
-
-
-async def raised(cluster: LocalCluster, old: Build) -> None:
-    """As soon as all members are connected; not by itself before."""
-    deadline = asyncio.get_running_loop().time() + 30
-    async with Client(endpoints(cluster), name="operator") as client:
-        assert (await client.cluster.level()).level == old.level
-        while (await client.cluster.level()).level < HIGHEST_LEVEL:
-            assert asyncio.get_running_loop().time() < deadline, "a member is not connected"
-            with contextlib.suppress(FailedPreconditionError):
-                await client.cluster.raise_level()
-            await asyncio.sleep(0.05)
 
 
 async def refused_again(nodes: MixedCluster, node_id: str, old: Build) -> None:
@@ -216,38 +147,6 @@ async def user_in_flight(client: Client) -> AsyncIterator[None]:
             await ann.tasks.claim(["anns"])
 
 
-async def versions(address: str) -> list[str]:
-    """Return the versions of all nodes, as this node reports them."""
-    async with Client(address) as client, asyncio.timeout(60):
-        while True:
-            status = await client.cluster.status()
-            if all(member.reachable for member in status.members):
-                return [member.version for member in status.members]
-            await asyncio.sleep(0.05)
-
-
-async def roll(nodes: MixedCluster, old: Build, release: str, load: Load) -> None:
-    """Replace one node after the other. On the way, each build leads the other."""
-    cluster = nodes.cluster
-    found = await findings_of(endpoints(cluster))
-    assert has(found, f"ok versions : {release}"), found
-    skipped = "skipped clocks : clock skew not checked: "
-    assert has(found, skipped + "the nodes run an older") == (old.level < 8), found
-    await asyncio.to_thread(nodes.change, "n1", NEW)
-    await lead(cluster, "n1")
-    await works(*load)
-    assert await versions(cluster.endpoints[0]) == [version("coord-store"), release, release]
-    await asyncio.to_thread(nodes.change, "n2", NEW)
-    await lead(cluster, "n2")
-    await raise_refused(cluster, "n3", old)
-    await lead(cluster, "n3")
-    await works(*load)
-    found = await findings_of(cluster.endpoints[2])
-    assert has(found, "warning versions"), found
-    assert has(found, skipped + "no measurements from n3") == (old.level < 8), found
-    await asyncio.to_thread(nodes.change, "n3", NEW)
-
-
 def restart(nodes: MixedCluster, *, killed: bool) -> None:
     if killed:
         for node_id in nodes.cluster.node_ids:
@@ -290,7 +189,7 @@ async def test_an_upgrade_loses_nothing(
                 while snapshots and not (await client.cluster.node_status(address)).snapshot_index:
                     await client.kv.put("filler", b"")
             if how == "rolling":
-                await roll(nodes, old, release, load)
+                await roll(nodes, old, load)
             else:
                 await asyncio.to_thread(restart, nodes, killed=how == "killed")
             await works(*load)
@@ -369,7 +268,7 @@ async def test_work_of_every_kind_survives_a_rolling_upgrade(
     in_flight.paid.clear()
     async with Client(addresses, timeout_ms=60_000) as client, under_load(nodes) as load:
         async with live_program(old, addresses) as facts:
-            await roll(nodes, old, release, load)
+            await roll(nodes, old, load)
             if raise_level:
                 await raised(nodes.cluster, old)
             await released.check_stored_data(client, facts)

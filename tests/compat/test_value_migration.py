@@ -13,7 +13,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.values import ref_of
 from coord.localcluster import LocalCluster
 from coord.node.recovery.stopped import open_stopped
-from tests.compat.test_upgrade import raised
+from tests.compat.rolling import raised
 from tests.support.faults import endpoints
 from tests.support.mixed_cluster import MixedCluster
 from tests.support.old_build import NEW, RELEASES, Build
