@@ -188,7 +188,7 @@ def test_the_page_of_results_is_made_of_parts_measured_before(tmp_path: Path) ->
     """No part is missing, so nothing is measured."""
     row = Sample("cycle", "1 caller", "coord", 1, {"per_second": 123.0})
     script = (ROOT / "scripts/bench-results").read_text()
-    for part in re.findall(r"^part (\w+)", script, re.MULTILINE):
+    for part in re.findall(r"^part (\S+)", script, re.MULTILINE):
         results = Results([f"scripts/bench {part}"], {"cores": 2}, samples=[row])
         text = json.dumps(results.to_dict(tuple(SCENARIOS.values())))
         (tmp_path / f"{part}.json").write_text(text)
