@@ -120,6 +120,7 @@ def _row(
     good = [sample for sample in samples if not sample.error]
     values = [s.metrics[scenario.headline] for s in good if scenario.headline in s.metrics]
     middle = medians(good)
+    has_ratio = system != REFERENCE and scenario.compared in ("", label)
     return Row(
         scenario=scenario.name,
         label=label,
@@ -128,7 +129,7 @@ def _row(
         medians=middle,
         lowest=min(values, default=0.0),
         highest=max(values, default=0.0),
-        ratio=None if system == REFERENCE else _ratio(scenario, middle, medians(base)),
+        ratio=_ratio(scenario, middle, medians(base)) if has_ratio else None,
         error=next((sample.error for sample in samples if sample.error), ""),
     )
 

@@ -36,7 +36,8 @@ class Point:
 @dataclass(frozen=True, slots=True)
 class Scenario:
     """A set of measurements. `headline` is the figure to compare, `unit` is its unit, and `columns`
-    are the other figures in the table."""
+    are the other figures in the table. If `compared` is set, only the row with that label has a
+    ratio, because the headline of the others is the load that they were given."""
 
     name: str
     title: str
@@ -45,3 +46,4 @@ class Scenario:
     columns: tuple[str, ...]
     points: tuple[Point, ...]
     higher_is_better: bool = True
+    compared: str = ""

@@ -174,4 +174,5 @@ SCENARIO = Scenario(
         *("servers_us", "leader_us", "followers_us", "workers_us", "caller_us"),
     ),
     (Point(NAME, _measure, frozenset({"agent_run"}), own=True),),
+    compared=MOST,
 )

@@ -100,7 +100,7 @@ def _scenario(name: str, title: str, measure: Measure, *systems: str) -> Scenari
     )
     needs = frozenset({"agent_run"})
     point = Point(name, measure, needs, own=True, only=frozenset(systems), once=True)
-    return Scenario(name, title, "agents", "agents", columns, (point,))
+    return Scenario(name, title, "agents", "agents", columns, (point,), compared=MOST)
 
 
 SCENARIO = _scenario(

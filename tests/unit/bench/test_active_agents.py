@@ -40,6 +40,16 @@ def test_unfinished_runs_fail_a_trial(unfinished, p99_ms):
     assert active.keeps_up(found) == (unfinished == 0)
 
 
+def test_equal_loads_are_not_shown_as_equal_speeds():
+    samples = [
+        Sample(active.NAME, label, system, 1, figures(p99_ms, agents=agents))
+        for system, most, p99_ms in (("coord", 400, 100), ("other", 100, 20_000))
+        for label, agents in ((active.MOST, most), (active.row(200), 200))
+    ]
+    rows = Results([], {}, samples=samples).rows(active.SCENARIO)
+    assert [row.ratio for row in rows if row.system == "other"] == [4, None]
+
+
 def test_the_plot_has_a_rising_curve_for_each_system():
     samples = [
         Sample(active.NAME, active.row(agents), system, 1, figures(agents, agents=agents))
