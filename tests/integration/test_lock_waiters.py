@@ -18,6 +18,7 @@ import pytest
 
 from bench.clients.waiters_process import Plan
 from coord.client import Client
+from coord.core.locks.state import LockEvent
 from coord.node.rpc.services import lock_leaving
 from coord.node.rpc.services.locks import LockService
 from coord.node.runtime import errors
@@ -112,7 +113,10 @@ async def test_ten_thousand_waiters_whose_session_ends_at_once() -> None:
         assert process.stdout is not None
         assert "ended" in json.loads(await process.stdout.readline())
         writer.check()
-        assert len(node.server.watches) == 0
+        watches = node.server.watches
+        # Only the lock's holder is left, which waits to learn of the loss of its grant.
+        assert len(watches) <= 1
+        assert {kind for kind, *_ in watches._by_subject} <= {LockEvent.ENDED}
 
 
 @pytest.mark.integration

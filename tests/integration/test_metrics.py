@@ -7,6 +7,7 @@ import itertools
 import shutil
 import subprocess
 import time
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
@@ -312,4 +313,7 @@ async def test_100_000_queues(node: Exporting, monkeypatch: pytest.MonkeyPatch) 
         assert len(pacers) <= 100
     found = Scrape(text.decode())
     assert sum(found.values(READY)) == 100_000
-    assert len(found.samples) < 7_000
+    by_queue = Counter(one.labels.get("queue") for one in found.samples)
+    assert by_queue.pop(None) < 1_000
+    assert len(by_queue) == 200 + 1  # the default of metrics_max_names, and (other)
+    assert max(by_queue.values()) < 50

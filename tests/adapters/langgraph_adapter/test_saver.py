@@ -156,7 +156,11 @@ async def test_a_running_graph_leaves_nothing_in_a_deleted_thread(cluster: Local
     assert await cluster.client.blobs.list() == []
 
 
-async def test_a_task_that_lost_its_lease_cannot_write(cluster: LocalCluster) -> None:
+@pytest.mark.parametrize("has_written", [False, True])
+async def test_a_task_that_lost_its_lease_cannot_write(
+    cluster: LocalCluster, has_written: bool
+) -> None:
+    """A task's first write to a thread fails earlier, when it records the task as a writer."""
     agent, graph, store = Agent(), chain(CoordSaver(), says("late")), CoordStore()
     late: list[asyncio.Future[Any]] = []
 
@@ -167,12 +171,17 @@ async def test_a_task_that_lost_its_lease_cannot_write(cluster: LocalCluster) ->
 
     @agent.task()
     async def leave(ctx: Context) -> None:
+        if has_written:
+            await graph.ainvoke({"log": []}, THREAD)
+            await store.aput(("a",), "key", {"early": True})
         late.append(asyncio.create_task(write_later()))
 
     cluster.work(agent)
     await (await leave.submit()).result()
+    before = await cluster.client.kv.get_prefix("langgraph/")
+    assert bool(before) == has_written
     assert [type(one) for one in await late[0]] == [StaleFencingTokenError] * 2
-    assert await cluster.client.kv.get_prefix("langgraph/") == []
+    assert await cluster.client.kv.get_prefix("langgraph/") == before
 
 
 @pytest.mark.parametrize("durability", ["sync", "exit"])

@@ -135,11 +135,21 @@ async def test_a_former_leader_keeps_its_alarm_until_a_backup_succeeds(
     assert not await node.problem()
 
 
+def finish_with_a_wrong_size(writer: BackupWriter, digest: str, finish=BackupWriter.finish):
+    writer.size += 1
+    return finish(writer, digest)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [("_write_block", lambda *_, **__: None), ("finish", finish_with_a_wrong_size)],
+    ids=["blocks", "footer"],
+)
 async def test_a_backup_that_does_not_read_back_prunes_nothing(
-    node: Scheduled, monkeypatch: pytest.MonkeyPatch
+    node: Scheduled, monkeypatch: pytest.MonkeyPatch, damage
 ) -> None:
     assert [await node.step(hour) for hour in (1, 2)][-1] == [1, 2]
-    monkeypatch.setattr(BackupWriter, "_write_block", lambda *_, **__: None)
+    monkeypatch.setattr(BackupWriter, *damage)
     assert [await node.step(hour) for hour in (3, 4)][-1] == [1, 2]
     assert "is damaged" in await node.problem()
     assert backups_of(node.backend.state).created_unix_ms == 2 * HOUR_MS

@@ -23,7 +23,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/integrations/openai_agents/session.py",
         "self._commit([Compare.missing(key)],",
         "self._commit([],",
-        f"{_SESSIONS}::test_two_runners_on_one_session_lose_no_item",
+        f"{_SESSIONS}::test_concurrent_adds_and_pops_hand_over_each_item_once",
     ),
     mutant(
         "unfinished-payment-becomes-a-tool-output",
