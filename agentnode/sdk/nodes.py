@@ -121,7 +121,7 @@ def approve(
     timeout=days(1))`. It does not occupy a worker while it waits.
 
     `name` is the node's name. Users with one of the `roles` may decide; without roles, anyone who
-    may work on the workflow can. The user who started the workflow is excluded unless
+    may start the workflow can. The user who started the workflow is excluded unless
     `starter_may_decide` is true.
 
     The node needs `quorum` approvals, and a single rejection rejects it. `on_timeout` is the

@@ -26,7 +26,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.ApprovalNode": "Waits for a human decision. Its facts are `approved` (flag) and `decided_by` (text), and its result is the answer.",
     "coord.v1.ApprovalNode.answer_schema": "JSON Schema of the answer; empty = any.",
     "coord.v1.ApprovalNode.quorum": "The number of approvals required; a single rejection rejects the node. 0 = 1.",
-    "coord.v1.ApprovalNode.roles": "Users with one of these roles may decide; empty = anyone who may work on the workflow.",
+    "coord.v1.ApprovalNode.roles": "Users with one of these roles may decide; empty = anyone who may start the workflow.",
     "coord.v1.ApprovalNode.starter_may_decide": "The user who started the workflow may also decide.",
     "coord.v1.Argument": "One part of a node's input.",
     "coord.v1.Argument.fact_of": "The fact `field` of an upstream node, as JSON; null if it is missing.",
