@@ -468,3 +468,12 @@ async def test_without_rules_there_are_no_tokens(cluster: LocalCluster) -> None:
 
     cluster.work(agent)
     assert await (await make_token.submit()).result() == ""
+
+
+async def test_a_lease_starts_when_an_idle_worker_gets_its_task(cluster: LocalCluster) -> None:
+    async with cluster.client.tasks.work(["jobs"], lease_ttl_ms=30_000) as work:
+        await work.connected()
+        await asyncio.sleep(3_600)
+        await cluster.client.tasks.submit("jobs", b"")
+        task = await anext(work)
+        assert clock.now_s() - task.claimed_at_s < 1

@@ -35,6 +35,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/common/clock.py",
         "return answered_s if sure_contact_ms else asked_s",
         "return asked_s",
-        f"{_CLUSTER}::test_a_plain_function_crashes_where_it_talks_to_the_cluster",
+        f"{_CLUSTER}::test_a_lease_starts_when_an_idle_worker_gets_its_task",
     ),
 )
