@@ -37,12 +37,14 @@ class LeaseKeeper(Protocol):
 
 class Observation(NamedTuple):
     """What a durable call gave the handler: a stored value, or the name of an exception. `branch`
-    is empty for the handler's own task or thread. `cleanup`: an exception was being handled."""
+    is empty for the handler's own task or thread. `cleanup`: an exception was being handled.
+    `is_read`: an adapter has read the outcome from the journal, in place of making the call."""
 
     call: str
     outcome: bytes | str
     branch: str
     cleanup: bool
+    is_read: bool = False
 
 
 @dataclass(frozen=True, slots=True)

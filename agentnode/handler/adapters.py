@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Any, NoReturn
 
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
+from agentnode.base.services import Observation
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.replay.calls import Kind
@@ -126,6 +127,8 @@ def note_read(ctx: BaseContext, key: str) -> None:
     """Note that the adapter reads a step from `recorded_steps`, and will not call it again."""
     if isinstance(ctx._run, DryRun):
         ctx._run.read_keys.add(key)
+    if (observe := ctx._run.services.observe) is not None:
+        observe(Observation(f"{Kind.STEP} {key!r}", b"", "", cleanup=False, is_read=True))
 
 
 def enclosing_steps() -> tuple[str, ...]:

@@ -26,10 +26,14 @@ class HandlerRun:
     has_checkpoint: bool
     follows_failure: bool = False
     seen: list[Observation] = field(default_factory=list)
+    read: set[str] = field(default_factory=set)  # calls whose outcomes came from the journal
     outcome: Outcome | None = None
 
     def observe(self, one: Observation) -> None:
         """Note the outcome of a call. Of a long value, only its start and a checksum are kept."""
+        if one.is_read:
+            self.read.add(one.call)
+            return
         value = one.outcome
         if isinstance(value, bytes) and len(value) > _SHOWN_BYTES:
             one = one._replace(outcome=b"%b... (%08x)" % (value[:_SHOWN_BYTES], zlib.crc32(value)))
@@ -64,6 +68,7 @@ class Replays:
                     or isinstance(before.outcome, Failed)
                 ):
                     expected = _before_any_failure(expected)
+                expected = [one for one in expected if one.call not in run.read]
                 if problem := _difference(expected, run):
                     raise AssertionError(f"after a restart, task {task} {problem}. {_ADVICE}")
                 expected = max(run.seen, expected, key=len)

@@ -115,7 +115,7 @@ class Desk:
 APPROVED = DeferredToolResults(approvals={"call-1": True})
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_an_agent_that_crashes_at_every_point_refunds_once() -> None:
     async def scenario(cluster: LocalCluster) -> None:
         desk = Desk()
