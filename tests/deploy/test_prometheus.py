@@ -111,6 +111,8 @@ async def start_some_work(client: Client, monkeypatch: pytest.MonkeyPatch, file:
         await flow.start()
     await client.limits.set("tokens", budget=Budget(1_000))
     await client.tasks.submit("reports")
+    await client.topics.subscribe("orders", "billing")
+    await client.topics.publish("orders", b"1")
 
 
 async def test_panels_have_data_and_incidents_fire_their_alerts(

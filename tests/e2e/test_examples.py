@@ -55,8 +55,9 @@ def test_an_example_runs(tmp_path: Path, arguments: list[str], words: str) -> No
 def test_customers_lose_nothing_while_machines_are_killed(tmp_path: Path) -> None:
     """How fast they are served depends on the machine, so only the example judges that."""
     done = run(tmp_path, "support", "60")
-    assert re.search(r"refunds +(\d+) of \1, ", done.stdout), done.stdout + done.stderr
-    assert "killed          leader" in done.stdout
+    ledgers = r"refunds +([1-9]\d*) paid, 0 wrong or missing\ndatabase +\1 rows, 0 wrong or missing"
+    assert re.search(ledgers, done.stdout), done.stdout + done.stderr
+    assert re.search(r"other kills +leaders: [1-9]", done.stdout)
     assert "\nerror " not in done.stdout
     assert os.listdir(tmp_path) == []
 
