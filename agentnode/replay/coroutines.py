@@ -509,8 +509,6 @@ class DurableCall:
                 ended.append(result.entry)
                 run.order.add(turn, result.position)
 
-        if timeouts.has_anyio_deadline():
-            run.warn_once("anyio", f"{self._call} {timeouts.LOST_IN_SUSPENSION}")
         keeps = options.get("keep_concurrency", False)
         self._pending = Pending(self._slot, signals, deadline_ms, keeps, on_end, self._has_timeout)
         self._turn = turn

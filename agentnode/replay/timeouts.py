@@ -1,4 +1,4 @@
-"""The asyncio timeouts that enclose a durable call.
+"""The timeouts of asyncio and anyio that enclose a durable call.
 
 They live in the worker's memory. A task must not suspend while one is pending, because the timeout
 would never fire. And on replay, a timeout that cancelled a call has to fire at the same point in
@@ -13,7 +13,7 @@ import gc
 import math
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from itertools import zip_longest
 from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final, NamedTuple
@@ -24,15 +24,12 @@ from agentnode.replay.branches import Branch, Branches
 _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
 # What `async for` and `anext` await. The first referent of each leads to the generator.
 _GENERATOR_AWAITABLES: Final = ("async_generator_asend", "anext_awaitable")
+_EXITS: Final = ("__aexit__", "__exit__")
 _CLOCK_RESOLUTION_S: Final = 0.001
 
 UNRECORDED: Final = (
     "outlived a timeout that did not cancel it. That timeout is not recorded, so a restarted"
     " handler may take another path: race the call against ctx.sleep instead"
-)
-LOST_IN_SUSPENSION: Final = (
-    "is inside an anyio timeout, which cannot fire while the task is suspended: pass timeout_ms to"
-    " the wait instead"
 )
 
 
@@ -52,7 +49,19 @@ class _Waiter(NamedTuple):
             self.future.set_result(None)
 
 
-Timer = asyncio.Timeout | _Waiter
+class _Deadline(NamedTuple):
+    """An `anyio.CancelScope` that has a deadline, with the methods of an `asyncio.Timeout`."""
+
+    scope: Any
+
+    def expired(self) -> bool:
+        return bool(self.scope.cancel_called)
+
+    def reschedule(self, when: float) -> None:
+        self.scope.deadline = when  # `fail_after` raises TimeoutError only once this has passed
+
+
+Timer = asyncio.Timeout | _Waiter | _Deadline
 
 
 def enclosing(branch: Branch, start: int = 0) -> dict[str, Timer]:
@@ -93,25 +102,32 @@ def has_sleeping_task(branches: Branches) -> bool:
     return any(getattr(one.work, "cr_code", None) is asyncio.sleep.__code__ for one in branches)
 
 
-def has_anyio_deadline() -> bool:
-    """Return whether a timeout of anyio encloses the current task."""
-    if "anyio._backends._asyncio" not in sys.modules:  # entering a cancel scope imports it
-        return False
-    return math.isfinite(sys.modules["anyio"].current_effective_deadline())
-
-
 def _timers_of(work: Any) -> Iterator[Timer]:
     stacks: list[Any] = []
+    others: list[object] = []
     while (frame := _suspended_frame(work)) is not None:
         if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
             names = frame.f_locals
             if names.get("timeout_handle") is not None:
                 yield _Waiter(names["waiter"], names["timeout_handle"], names.get("fut"))
-        yield from _entered(gc.get_referents(work), stacks)
+        elif frame.f_code.co_name == "__aexit__":  # a task group waits here for its tasks
+            others.append(frame.f_locals.get("self"))
+        yield from _entered(gc.get_referents(work), stacks, others)
         work = _awaited_by(work)
-    # Those of exit stacks come last, because older journals number the timeouts without them.
+    # Those of exit stacks and of anyio come last, because older journals number the timeouts
+    # without them.
     while stacks:
-        yield from _entered([leave for _, leave in stacks.pop()._exit_callbacks], stacks)
+        yield from _entered([leave for _, leave in stacks.pop()._exit_callbacks], stacks, others)
+    if "anyio._backends._asyncio" in sys.modules:  # entering a cancel scope imports it
+        yield from _deadlines(others)
+
+
+def _deadlines(managers: Sequence[object]) -> Iterator[_Deadline]:
+    anyio, groups = sys.modules["anyio"], sys.modules["anyio.abc"].TaskGroup
+    for manager in managers:
+        scope = manager.cancel_scope if isinstance(manager, groups) else manager
+        if isinstance(scope, anyio.CancelScope) and math.isfinite(scope.deadline):
+            yield _Deadline(scope)
 
 
 def _suspended_frame(work: Any) -> FrameType | None:
@@ -128,24 +144,30 @@ def _awaited_by(work: Any) -> object:
     return awaited
 
 
-def _entered(objects: Sequence[Any], stacks: list[Any]) -> Iterator[asyncio.Timeout]:
-    """Yield the timeouts among the context managers on a frame's stack. Add the exit stacks among
-    them to `stacks`."""
+def _entered(
+    objects: Sequence[Any], stacks: list[Any], others: list[object]
+) -> Iterator[asyncio.Timeout]:
+    """Yield the asyncio timeouts among the context managers on a frame's stack. Add the exit stacks
+    among them to `stacks`, and the rest to `others`."""
     for manager in _managers(objects):
         if isinstance(manager, asyncio.Timeout):
             if manager.when() is not None:
                 yield manager
-        elif isinstance(manager, AsyncExitStack):
+        elif isinstance(manager, AsyncExitStack | ExitStack):
             stacks.append(manager)
         elif type(manager).__module__ == "contextlib":
-            yield from _entered(gc.get_referents(getattr(manager, "gen", None)), stacks)
+            yield from _entered(gc.get_referents(getattr(manager, "gen", None)), stacks, others)
+        else:
+            others.append(manager)
 
 
 def _managers(objects: Sequence[Any]) -> Iterator[object]:
-    """Each `async with` block keeps its `__aexit__` on the stack: as a bound method, or from Python
-    3.14 as a function that is followed by the context manager."""
+    """Each `with` block keeps its exit method on the stack: as a bound method, or from Python 3.14
+    as a function that is followed by the context manager."""
     for one, following in zip_longest(objects, objects[1:]):
-        if type(one) is MethodType and getattr(one, "__name__", "") == "__aexit__":
+        if type(one) is MethodType and getattr(one, "__name__", "") in _EXITS:
             yield one.__self__
-        elif type(one) is FunctionType and one is getattr(type(following), "__aexit__", None):
+        elif type(one) is FunctionType and any(
+            one is getattr(type(following), name, None) for name in _EXITS
+        ):
             yield following

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import anyio
 import pytest
 
 from agentnode import TaskFailedError
@@ -90,6 +91,14 @@ class Slow:
             group.create_task(self.book(ctx))
             group.create_task(self.work())
 
+    async def anyio_group(self, ctx):
+        async def book():
+            await self.book(ctx)
+
+        async with anyio.create_task_group() as group:
+            group.start_soon(book)
+            group.start_soon(self.work)
+
     async def step(self, ctx):
         async def outer():
             await self.book(ctx)
@@ -110,6 +119,9 @@ class Slow:
                 _, (pending,) = await asyncio.wait(tasks, timeout=200)
                 pending.cancel()
                 return "timed out"
+            elif shape.startswith("anyio:"):
+                with anyio.fail_after(200):
+                    await getattr(self, shape.removeprefix("anyio:"))(ctx)
             else:
                 async with asyncio.timeout(200):
                     await getattr(self, shape)(ctx)
@@ -118,7 +130,10 @@ class Slow:
         return "booked"
 
 
-@pytest.mark.parametrize("shape", ["gather", "task_group", "step", "wait_for"])
+HIDING = ["gather", "task_group", "anyio_group", "step"]
+
+
+@pytest.mark.parametrize("shape", [*HIDING, "wait_for", *(f"anyio:{one}" for one in HIDING)])
 async def test_a_timeout_that_hides_a_commit_fails_the_attempt(cluster, lite, shape):
     deploys, slow = Deploys(cluster), Slow(lite.engine)
     await deploys.deploy(slow.handle, shape, seconds=400)
@@ -129,7 +144,7 @@ async def test_a_timeout_that_hides_a_commit_fails_the_attempt(cluster, lite, sh
     assert (await deploys.result(), lite.texts()) == ("booked", ["tea"])
 
 
-@pytest.mark.parametrize("shape", ["afterwards", "wait"])
+@pytest.mark.parametrize("shape", ["afterwards", "anyio:afterwards", "wait"])
 async def test_a_handler_that_has_the_outcome_may_catch_a_timeout(cluster, lite, shape):
     deploys = Deploys(cluster)
     await deploys.deploy(Slow(lite.engine).handle, shape, seconds=400)

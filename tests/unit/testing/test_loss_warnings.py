@@ -3,7 +3,6 @@
 import asyncio
 from typing import Any
 
-import anyio
 import pytest
 from pydantic import SecretStr
 from structlog.testing import capture_logs
@@ -44,16 +43,6 @@ async def test_a_timeout_that_is_not_recorded(app, warned, is_wrong):
 
     await app.deploy(body)
     assert warned("outlived a timeout") == is_wrong
-
-
-@both_ways
-async def test_an_anyio_timeout_around_a_wait(app, warned, is_wrong):
-    async def body(ctx):
-        with anyio.move_on_after(5 if is_wrong else None):
-            await ctx.wait("approved")
-
-    await app.deploy(body)
-    assert warned("anyio timeout") == is_wrong
 
 
 @both_ways
