@@ -62,6 +62,7 @@ async def test_nodes_of_a_release(old, tmp_path, monkeypatch):
     try:
         if cluster.credentials_file is not None:
             monkeypatch.setenv("COORD_CREDENTIALS", str(cluster.credentials_file))
-        assert await check_leader_loss(cluster, [NEW], cluster.kill, tmp_path / "starts") == 1
+        crowding = await check_leader_loss(cluster, [NEW], cluster.kill, tmp_path / "starts")
+        assert crowding > 1 if old.level >= 9 else crowding == 1  # older nodes do not report it
     finally:
         cluster.down(grace_ms=0, wipe=True)

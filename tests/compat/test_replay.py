@@ -157,6 +157,8 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
         change = "import coord.core.tasks.commands.match as rules; rules.CALLER_FIRST_LEVEL = 0"
     if old.level >= 8:
         change = "import coord.core.workflows.operations.start as rules; rules.EXTENSIONS_LEVEL = 0"
+    if old.level >= 9:
+        change = "import coord.core.tasks.declared.early as rules; rules.EARLY_LEVEL = 0"
     start = recording.snapshots[0]
     data = str(recording.folder / str(start))
     script = f"{change}; {IMPORT_TOOL}; log_tool.main(iter(['replay', {data!r}]))"

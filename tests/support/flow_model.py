@@ -424,6 +424,7 @@ class FlowModel:
         if flow.state == "RUNNING" and node.state == "OPEN" and node.again:
             node.again = node.has_result = False
             node.iteration += 1
+            node.items = 0  # a map works on the items of the last iteration only
             if isinstance(node.spec.does, Child):
                 self._start_child(flow, node)
             else:
