@@ -55,13 +55,13 @@ def test_a_failing_seed_can_be_shortened() -> None:
 @pytest.mark.long
 def test_the_history_is_one(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
-    assert run("--seeds", "1:2", "--profile", "links", "--history", str(path)).exit_code == 0
+    assert run("--seeds", "2:3", "--profile", "links", "--history", str(path)).exit_code == 0
     events = read_history(path)
     assert {event.f for event in events} >= {"read", "write", "cas", "submit", "claim", "acquire"}
     assert any(event.process == "nemesis" for event in events)
     kept = tmp_path / "kept.jsonl"
     assert (
-        run("--seeds", "1:2", "--profile", "links", "--keep", "0", "--history", str(kept)).exit_code
+        run("--seeds", "2:3", "--profile", "links", "--keep", "0", "--history", str(kept)).exit_code
         == 0
     )
     assert sum(event.process == "nemesis" for event in read_history(kept)) == 1
