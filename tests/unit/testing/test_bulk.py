@@ -383,7 +383,8 @@ async def test_the_guide(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.long
-async def test_a_large_queue_is_changed_in_bounded_batches() -> None:
+async def test_a_large_queue_is_changed_in_bounded_batches(monkeypatch) -> None:
+    monkeypatch.setattr("coord.testing.cluster._MEMORY_BYTES", 4 << 30)  # the quota is a third
     count = int(os.environ.get("BULK_TASKS", "1000000"))
     async with LocalCluster() as cluster:
         client = cluster.client
