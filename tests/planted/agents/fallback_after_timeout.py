@@ -25,10 +25,16 @@ async def checkout(ctx: Context, order: str) -> None:
 
 @corrected.task(name="checkout")
 async def checkout_corrected(ctx: Context, order: str) -> None:
-    try:
-        async with asyncio.timeout(10):
-            await post_once(ctx, primary, order, key="primary")
-    except TimeoutError:
+    async def try_primary() -> bool:
+        try:
+            async with asyncio.timeout(10):
+                await post_once(ctx, primary, order, key="primary")
+        except TimeoutError:
+            return False
+        return True
+
+    # The step records the choice. Without it, a retry could return to the voided payment.
+    if not await ctx.step(try_primary):
         await ctx.once(void, order, key="void", repeatable=True)
         await post_once(ctx, backup, order, key="backup")
 
