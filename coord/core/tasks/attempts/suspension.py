@@ -8,6 +8,8 @@ of their queue a few at a time, or when a claim reaches them."""
 
 from __future__ import annotations
 
+from typing import Final
+
 from coord.core.base.context import Context
 from coord.core.base.request import EventKind
 from coord.core.scheduling.limits.breakers import Result
@@ -20,6 +22,10 @@ from coord.core.tasks.records import LastAttempt, Lease, Task, Wait
 from coord.core.tasks.states import READY, SUSPENDED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, enter, leave, wait_or_ready
+
+# A task that ends while it is parked keeps its `parked` flag, even through a retry. From this level
+# on, that stale flag has no effect.
+_STALE_PARKING_LEVEL: Final = 10
 
 
 def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:
@@ -38,6 +44,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     task.since_ms = ctx.now_ms
     task.mod_revision = ctx.next_revision()
     task.state = SUSPENDED
+    if ctx.level >= _STALE_PARKING_LEVEL:
+        task.parked = False
     tables.mail.suspended(task)
     enter(ctx, tables, queue, task)
     arm(ctx, task)
@@ -90,6 +98,11 @@ def _park(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     enter(ctx, tables, queue, task)
     arm(ctx, task)
     resize(tables, queue, task, task_size(task, compact=False))
+
+
+def is_parked(ctx: Context, task: Task) -> bool:
+    """Return whether a task is to return to its queue when its workflow continues."""
+    return task.parked and (task.state is SUSPENDED or ctx.level < _STALE_PARKING_LEVEL)
 
 
 def unpark(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.tasks.attempts.suspension import halt, stop_task, unpark
+from coord.core.tasks.attempts.suspension import halt, is_parked, stop_task, unpark
 from coord.core.tasks.states import CLAIMED, DEAD, READY
 from coord.core.workflows.definitions.graph import needed_of
 from coord.core.workflows.definitions.model import Child
@@ -281,7 +281,7 @@ def resume_tasks(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job)
         task = tasks.tasks.get(serial)
         if child is not None and child.state in GOES_ON:
             _resume_child(ctx, tables, child)
-        elif task is not None and task.parked:
+        elif task is not None and is_parked(ctx, task):
             unpark(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(serial))
         else:
             return False
