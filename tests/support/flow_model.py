@@ -285,7 +285,7 @@ class FlowModel:
         node.state, node.opened, does = "OPEN", True, node.spec.does
         if node.spec.map is not None:
             over = flow.nodes[node.spec.map.over]
-            node.total = over.items
+            node.total = over.items or (0 if over.given else over.tail_items)
             if over.spec.map is not None:
                 node.total = 1 if over.given else len(over.units)
             self._map_changed(flow, node)
@@ -370,7 +370,10 @@ class FlowModel:
         if commit.facts:
             node.facts = dict(commit.facts)
         if commit.items:
-            node.items = len(commit.items)
+            node.items, last = len(commit.items), node
+            while last.parent and flow.nodes[last.parent].tail == last.spec.name:
+                last = flow.nodes[last.parent]
+                last.tail_items = node.items
         prefix = node.spec.name
         if node.spec.map is not None:
             prefix += f"/{unit * (node.spec.map.batch or 1)}"
@@ -383,6 +386,9 @@ class FlowModel:
             flow.nodes[added.name] = ModelNode(added, node.spec.name, unit)
             if not after:
                 self.news.append((self._open, flow, flow.nodes[added.name]))
+        before = {edge.node for child in commit.children for edge in child.after}
+        ends = [child.name for child in commit.children if child.name not in before]
+        node.tail = f"{prefix}/{ends[0]}" if len(ends) == 1 and node.spec.map is None else ""
         for signal, _, signal_id in commit.signals:
             self._deliver(flow, signal, signal_id)
 
@@ -424,7 +430,7 @@ class FlowModel:
         if flow.state == "RUNNING" and node.state == "OPEN" and node.again:
             node.again = node.has_result = False
             node.iteration += 1
-            node.items = 0  # a map works on the items of the last iteration only
+            node.items = node.tail_items = 0  # a map works on those of the last iteration only
             if isinstance(node.spec.does, Child):
                 self._start_child(flow, node)
             else:

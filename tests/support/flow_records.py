@@ -28,6 +28,8 @@ class ModelNode:
     tasks: dict[int, ModelTask] = field(default_factory=dict)
     facts: dict[str, Any] = field(default_factory=dict)
     items: int = 0  # that it has committed
+    tail: str = ""  # the only added node without a successor, whose result replaces its own
+    tail_items: int = 0  # that this node has committed
     total: int = 0
     units: list[str] = field(default_factory=list)
     """Of a map: how each task has ended, or "". It GROWS while nodes go on that it has added."""

@@ -44,7 +44,8 @@ class Forked(Origin):
             await super().start(sample)
 
     async def accompany(self):
-        if self.trial.has("purge", "deploy"):  # a fork needs its source, and keeps its version
+        # A fork needs its source, and keeps its version.
+        if self.trial.has("purge", "deploy", "rename"):
             await self.trial.until(40)
             await self.warm_up()
 
