@@ -52,6 +52,8 @@ async def the_output_matches_the_result(trial):
     if output := trial.features.get("output"):
         for run in trial.runs:
             streams = [output.streams[task.task_id] for task in run.executed]
+            if trial.has("chat"):  # a turn also emits markers, which the chat endpoint consumes
+                streams = [[one for one in each if "$chat" not in one] for each in streams]
             if run.answer and streams and run.answer.drafts not in streams:
                 yield f"{run} returned {run.answer.drafts}, but streamed {streams}"
 
