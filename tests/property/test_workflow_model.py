@@ -32,7 +32,7 @@ from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailI
 from coord.core.tasks.commands.submit import CancelTask
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.definitions.model import Approval
+from coord.core.workflows.definitions.model import Approval, Guards
 from coord.core.workflows.operations.approvals import Decide
 from coord.core.workflows.operations.control import (
     ControlNode,
@@ -54,6 +54,7 @@ from tests.support.flow_resuming import ResumingModel
 
 LEASE_MS = 86_400_000
 MOST_FLOWS = 4
+GUARDS = Guards(max_repeats=100)  # the model has no guards, and added nodes may nest four deep
 Key = tuple[str, str, int]
 """A task, by its workflow, its node and its number there."""
 
@@ -77,8 +78,8 @@ class Workflows(RuleBasedStateMachine):
         self.machine = Machine(limits=self.limits)
         self.do(RaiseLevel(HIGHEST_LEVEL))
         self.open_session()
-        inner = data.draw(definitions("inner", []))
-        outer = data.draw(definitions("outer", [digest_of(inner)]))
+        inner = data.draw(definitions("inner", []))._replace(guards=GUARDS)
+        outer = data.draw(definitions("outer", [digest_of(inner)]))._replace(guards=GUARDS)
         for one in (inner, outer):
             self.model.definitions[digest_of(one)] = one
             assert not isinstance(
