@@ -226,7 +226,7 @@ class FlowModel:
         return min((due for due in dues if due), default=0)
 
     def pass_time(self, now_ms: int) -> None:
-        """What is due happens."""
+        """Fire all timers that are due, and only then evaluate their consequences."""
         self.now_ms = now_ms
         for flow in list(self.flows.values()):
             if flow.state in GOES_ON and 0 < flow.deadline_ms <= now_ms:
@@ -237,7 +237,7 @@ class FlowModel:
             for node in list(flow.nodes.values()):
                 if 0 < node.due_ms <= now_ms:
                     self._time_out(flow, node)
-            self.settle()
+        self.settle()
 
     # ---- what follows
 
@@ -363,6 +363,7 @@ class FlowModel:
         taken = [first[name] for name in wait.signals] if wait.all else [next(iter(first.values()))]
         for holder, one in taken:
             holder.signals.remove(one)
+        node.signal_ids = {one[1] for holder, one in taken if holder is flow}
         node.facts = {"signal": taken[0][1][0], "timed_out": False}
         self._end(flow, node, "DONE")
 

@@ -37,6 +37,7 @@ class ModelNode:
     iteration: int = 0
     again: bool = False  # a loop that is to be done once more
     due_ms: int = 0
+    signal_ids: set[str] = field(default_factory=set)  # taken from its own workflow's mailbox
     approvals: set[str] = field(default_factory=set)
     committed: int = 0  # its place in the order of commits; 0: none
     child: str = ""

@@ -57,6 +57,7 @@ class ResumingModel(FlowModel):
                 nodes[old.spec.name] = node = deepcopy(old)
                 node.told = node.late = node.has_result = False
                 node.committed, node.completed, node.child, node.inherited = 0, [], "", True
+                fork.signal_ids |= node.signal_ids
                 self.news.append((self._tell, fork, node))
         self.settle()
         return True
