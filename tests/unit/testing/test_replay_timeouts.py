@@ -96,6 +96,26 @@ async def test_a_late_approval_is_not_accepted(cluster, wait):
     assert await handle.result(timeout_ms=5_000) == "timed out"
 
 
+async def test_a_deadline_that_passes_during_a_shielded_wait_applies_after_it(cluster):
+    """A suspension would restart the deadline, so even a shielded wait stays on its worker."""
+    agent, paid = Agent(), []
+
+    @agent.task()
+    async def refund(ctx: Context) -> bool:
+        with anyio.move_on_after(20) as scope:
+            with anyio.CancelScope(shield=True):
+                await ctx.wait("approval")
+            await anyio.lowlevel.checkpoint()
+            await ctx.once(paid.append, 1, key="pay")
+        return scope.cancelled_caught
+
+    cluster.work(agent)
+    handle = await refund.submit()
+    await cluster.advance(30)
+    await handle.signal("approval", "late")
+    assert (await handle.result(timeout_ms=5_000), paid) == (True, [])
+
+
 async def test_a_timeout_that_was_left_does_not_keep_the_task_on_its_worker(cluster):
     agent = Agent()
 
