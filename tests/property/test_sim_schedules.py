@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from chaos.sim.faults import FaultInjector
 from chaos.sim.plan import make_plan
 from chaos.sim.runner import run_one
 from coord.node.runtime.schedules import firer
@@ -24,6 +27,17 @@ def test_a_leader_that_runs_only_the_latest_overdue_time_is_caught(monkeypatch):
 
     monkeypatch.setattr(firer, "plan", only_the_latest)
     assert "started no run" in failure_of(0)
+
+
+@pytest.mark.slow
+def test_a_cluster_that_stays_down_is_caught(monkeypatch):
+    def kill_all(world):
+        for node in world.nodes.values():
+            world.kill(node, power_loss=False)
+
+    monkeypatch.setattr(FaultInjector, "end", lambda faults: kill_all(faults._world))
+    plan = replace(make_plan(0, profile="schedules"), faults=())
+    assert "no write was acknowledged" in run_one(plan).failure
 
 
 @pytest.mark.parametrize(

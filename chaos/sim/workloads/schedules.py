@@ -16,6 +16,7 @@ from chaos.checkers.schedules import Look, Run, anomalies_of
 from chaos.sim.invariants import Violation
 from chaos.sim.nodes.service import Outcome, item_of
 from chaos.sim.workloads.watches import WatchedStage
+from coord.core.base.refusal import Rejected
 from coord.core.schedules.state import schedule_tables
 from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
 from coord.node.codec.schedules import ScheduleKind
@@ -66,6 +67,8 @@ class Deployers:
         def answered(outcome: Outcome) -> None:
             if outcome.kind != "ok":
                 self._target = outcome.reply or self._rng.choice(self._stage.plan.all_ids)
+            elif not isinstance(outcome.reply, Rejected):  # the only other client may be idle
+                self._stage.promises.written_at = self._stage.clock.now
 
         self._stage.ask(self._target, lambda service, done: service.write(item, done), answered)
 
