@@ -19,6 +19,8 @@ from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
 from agentnode.replay.branches import Branch, Branches
+from agentnode.replay.changes.blocking import busy_branches
+from agentnode.replay.flow import suspended_frames
 
 # `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
 _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
@@ -55,7 +57,9 @@ class _Deadline(NamedTuple):
     scope: Any
 
     def expired(self) -> bool:
-        return bool(self.scope.cancel_called)
+        """The handler, or the failure of a group's task, may have cancelled the scope earlier."""
+        is_due = self.scope.deadline <= asyncio.get_running_loop().time()
+        return bool(is_due and self.scope.cancel_called)
 
     def reschedule(self, when: float) -> None:
         self.scope.deadline = when  # `fail_after` raises TimeoutError only once this has passed
@@ -81,8 +85,11 @@ def around(parent: Branch) -> dict[str, Timer]:
     return parent.timeouts
 
 
-def expire(timer: Timer) -> None:
-    """Fire the timeout now."""
+def expire(timer: Timer, branches: Branches) -> None:
+    """Fire the timeout now. One of anyio runs its course instead while another branch awaits
+    something that is not recorded: released programs rely on getting that branch's result."""
+    if isinstance(timer, _Deadline) and not all(map(_joins_group, busy_branches(branches))):
+        return
     if not timer.expired():
         timer.reschedule(asyncio.get_running_loop().time())
 
@@ -100,6 +107,12 @@ def has_cancelled(timer: Timer) -> bool:
 def has_sleeping_task(branches: Branches) -> bool:
     """Return whether a task is nothing but an `asyncio.sleep`, as the timer of a race is."""
     return any(getattr(one.work, "cr_code", None) is asyncio.sleep.__code__ for one in branches)
+
+
+def _joins_group(branch: Branch) -> bool:
+    """Return whether a branch only waits for the tasks of an anyio task group."""
+    innermost = list(suspended_frames(branch))[-1:]
+    return any(one.f_code.co_qualname == "TaskGroup.__aexit__" for one in innermost)
 
 
 def _timers_of(work: Any) -> Iterator[Timer]:

@@ -151,6 +151,24 @@ async def test_a_handler_that_has_the_outcome_may_catch_a_timeout(cluster, lite,
     assert (await deploys.result(), lite.texts()) == ("timed out", ["tea"])
 
 
+async def test_a_handler_may_cancel_its_scope_before_the_deadline(cluster, lite):
+    deploys, slow = Deploys(cluster), Slow(lite.engine)
+
+    async def handle(ctx):
+        async def book():
+            await slow.book(ctx)
+            scope.cancel()
+
+        with anyio.move_on_after(900) as scope:
+            async with anyio.create_task_group() as group:
+                group.start_soon(book)
+                group.start_soon(slow.work)
+        return "booked"
+
+    await deploys.deploy(handle)
+    assert (await deploys.result(), lite.texts()) == ("booked", ["tea"])
+
+
 @pytest.mark.parametrize("is_durable", [False, True])
 async def test_a_timeout_around_a_gather_during_the_commit(cluster, lite, monkeypatch, is_durable):
     deploys, slow, impatient = Deploys(cluster), Slow(lite.engine), Impatient()
