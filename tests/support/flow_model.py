@@ -446,7 +446,7 @@ class FlowModel:
         failed = sum(
             size
             for size, how in zip(sizes, node.units, strict=False)
-            if how not in {"", "COMPLETED", "GROWS", "REDO"}
+            if how in {"DEAD", "CANCELLED"}
         )
         is_too_many = failed * 1_000 > over.tolerate_permille * node.total
         if not node.goal and is_too_many and not over.finish_all:
