@@ -206,6 +206,7 @@ class SchedulingAgainstTheModel:
             for serial, task in tasks.items()
             if task.state is TaskState.SCHEDULED
         }
+        self.model.line_up([model_task(one) for one in tasks.values() if uses_its_key(one)])
         return reply
 
     # ---- time, sessions, offers
@@ -427,6 +428,11 @@ def in_state(tasks: Any, serial: int, name: str) -> bool:
     return task is not None and task.state is TaskState[name]
 
 
+def uses_its_key(task: Task) -> bool:
+    blocks = task.needs and task.needs.concurrency_strategy == Strategy.ORDERED_BLOCKING
+    return not task.finished or bool(blocks and task.state is TaskState.DEAD)
+
+
 def demands_of(needs: Needs | None) -> Demands:
     return (needs and needs.demands) or Demands()
 
@@ -529,6 +535,14 @@ def run(steps: list[tuple[str, dict[str, Any]]], expiries: int) -> None:
 
 # The number of expiries that one batch carries out.
 EXPIRIES = pytest.mark.parametrize("expiries", [pytest.param(500, marks=pytest.mark.slow), 2])
+
+
+def test_a_delayed_task_keeps_its_turn_in_an_ordered_key() -> None:
+    needs = Needs(None, "k", 1, "", int(Strategy.ORDERED))
+    specs = [TaskSpec("q", b"", delay_ms=50, needs=needs), TaskSpec("q", b"", needs=needs)]
+    claim = "claim", {"pick": 0, "queues": ["q"], "most": 10, "ttl_ms": 5_000}
+    later = "pass_time", {"step_ms": 100, "wall_step_ms": 0}
+    run([("submit", {"specs": specs}), claim, later, claim], 500)
 
 
 # Without shrinking, which would take longer than a test may; the long form shrinks.

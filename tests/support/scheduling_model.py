@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
+from coord.core.scheduling.needs import ORDERED, Demands, Needs, Op, Strategy, Term
 
 STRIDE = 1 << 32
 
@@ -151,6 +151,8 @@ class SlowScheduler:
         self.workers: dict[int, ModelWorker] = {}
         self.limits: dict[str, ModelLimit] = {}
         self.turns: dict[str, ModelTurns] = {}
+        self.behind: set[int] = set()  # the tasks with an ordered key that wait for older ones
+        self._admitted: set[int] = set()
 
     # ---- what is in use
 
@@ -219,6 +221,7 @@ class SlowScheduler:
         worker, needs, demands = self.workers[session_id], task.needs, task.demands
         return (
             not worker.draining
+            and task.serial not in self.behind
             and (not worker.types or task.type in worker.types)
             and all(meets(worker.labels, term) for term in demands.terms)
             and all(
@@ -323,6 +326,19 @@ class SlowScheduler:
             else:
                 self.end(serial, None)
         return leaving
+
+    def line_up(self, tasks: list[ModelTask]) -> None:
+        """Admit the tasks of each ordered key, oldest first, while their own limits have room."""
+        lines: dict[tuple[str, str], list[ModelTask]] = {}
+        for task in sorted(tasks, key=lambda one: one.serial):
+            if task.needs.concurrency_strategy in ORDERED:
+                lines.setdefault((task.queue, task.needs.concurrency_key), []).append(task)
+        self.behind = set()
+        for line in lines.values():
+            waiting = [one for one in line if one.serial not in self._admitted]
+            while waiting and len(line) - len(waiting) < waiting[0].needs.concurrency_limit:
+                self._admitted.add(waiting.pop(0).serial)
+            self.behind.update(one.serial for one in waiting)
 
     def arrive(self, task: ModelTask) -> None:
         """A task has become ready."""
