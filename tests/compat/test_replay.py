@@ -181,9 +181,11 @@ def test_the_old_build_replays_a_log_of_this_one(
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("seed", range(2, 12))
 def test_long_logs(seed: int, old: Build, tmp_path: Path) -> None:
-    recording = recorded(old, tmp_path / "old", seed, 2_000, 1_111)
+    recording = recorded(old, tmp_path / "old", seed, 2_000, 777, 1_111)
     first, second = replayed(NEW, tmp_path / "old" / "0", tmp_path / "old" / "1111")
     same_from(0, first, recording.found)
     same_from(1_111, second, recording.found)
     NEW.run(TOOL, "copy", str(tmp_path / "old" / "0"), str(tmp_path / "new"), "777")
-    same_from(777, replayed(old, tmp_path / "new")[0], recording.found)
+    from_new, from_own = replayed(old, tmp_path / "new", tmp_path / "old" / "777")
+    # A release can diverge after its own snapshot too: see `Backlog.drop_empty_lane`.
+    same_from(777, from_new, from_own)

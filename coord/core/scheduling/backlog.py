@@ -461,6 +461,12 @@ class Backlog(LaneOrder):
 
     # ---- the only lane, which is not among `_present`
 
+    def drop_empty_lane(self) -> None:
+        """Drop the lane that an empty queue keeps, and that a restored state does not have. A task
+        with needs that found it would not count as an arrival of its tenant."""
+        if not self._size:
+            self._clear_only()
+
     def _note_only(self) -> None:
         if self.only is not None or len(self.classes) != 1:
             return

@@ -60,6 +60,7 @@ _STATE: Final = Change.STATE
 
 HANDOVER_LEVEL: Final = 4
 _WAIT_FOR_A_TIME: Final = frozenset({SCHEDULED, SUSPENDED})
+_EMPTY_LANE_LEVEL: Final = 10  # see `Backlog.drop_empty_lane`
 _ARRIVALS_SLACK: Final = 64
 _TRIMMED_AT_ONCE: Final = 8  # more than one, so that trimming ends while more arrive
 
@@ -257,6 +258,8 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     if now_in is READY:
         needs, gates = task.needs, NO_GATES
         if needs is not None:
+            if ctx.level >= _EMPTY_LANE_LEVEL:
+                queue.ready.drop_empty_lane()
             if needs.fairness_key:
                 tenants_of(tables.scheduling, queue.name, queue.ready)
             if needs.affinity_key and not needs.affinity_over:
