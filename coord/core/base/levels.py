@@ -100,7 +100,8 @@ new level. The level never goes down.
               decisions on approvals have a larger share of the audit log;
               a cancellation or signal can follow a replaced task to its successor;
               a workflow that continues leaves alone a task that has ended during its pause;
-              a task with needs that enters an empty queue always opens its tenant's account
+              a task with needs that enters an empty queue always opens its tenant's account;
+              affinity forgets a worker's offer as soon as it is removed
 
 Levels up to 9 are released, so their rules must not change.
 

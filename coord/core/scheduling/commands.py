@@ -436,6 +436,9 @@ DRAIN_WORKER: Final = CommandSpec(
 )
 
 
+_FRESH_WORKERS_LEVEL: Final = 10  # from which on a removed worker always invalidates the caches
+
+
 def _remove_worker(
     ctx: Context, tables: SchedulingTables, session_id: int, why: SessionEnd
 ) -> None:
@@ -445,8 +448,9 @@ def _remove_worker(
     tables.workers_size -= worker_size(worker)
     tables.versions.count(session.namespace, worker.version, workers=-1)
     tables.versions.elect(ctx, (session.namespace, worker.version))
-    if worker.code:  # other workers may try the payloads that it has rejected
+    if worker.code or ctx.level >= _FRESH_WORKERS_LEVEL:  # the session may outlast this batch
         tables.sessions.workers_version += 1
+    if worker.code:  # other workers may try the payloads that it has rejected
         for queue in session.queues:
             ctx.announce(SchedulingEvent.REJECTIONS_ENDED, (session.namespace, queue))
 

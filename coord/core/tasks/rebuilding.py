@@ -98,6 +98,9 @@ def _load_accounts(tables: TaskTables) -> None:
         queue = tables.queues[account.queue]
         account.queue = queue.name
         tenants_of(tables.scheduling, queue.name, queue.ready).load(account)
+    for name in tables.scheduling.floors:  # below level 10, one can outlast its accounts
+        if name in tables.queues:
+            tenants_of(tables.scheduling, name, tables.queues[name].ready)
 
 
 def _mark_kept(tables: TaskTables) -> None:
