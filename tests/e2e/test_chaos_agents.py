@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -22,21 +22,28 @@ SLOTS = 4  # of both agents together
 
 @pytest.fixture
 def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Tasks of the service "gated" cannot finish while this file exists."""
+    """Tasks of the service "gated" cannot finish while this file exists. Each first adds the id of
+    its agent's process to "gate.started"."""
     path = tmp_path / "gate"
-    script = f"while [ -e {path} ]; do sleep 0.05; done; cat"
+    script = f"echo $PPID >> {path}.started; while [ -e {path} ]; do sleep 0.05; done; cat"
     monkeypatch.setitem(SERVICES, "gated", (QUEUE, ["exec"], ["--", "/bin/sh", "-c", script]))
     yield path
     path.unlink(missing_ok=True)
 
 
 async def occupy_all_slots(client: Client, gate: Path) -> list[str]:
+    """Wait until the commands run. An agent that is paused between a claim and its arrival may
+    never hear of that task."""
+    started = gate.with_suffix(".started")
+    await asyncio.to_thread(started.write_text, "")
     await asyncio.to_thread(gate.touch)
     submitted = await client.tasks.submit_many([TaskSpec(QUEUE, b"1")] * SLOTS)
-    deadline = time.monotonic() + 60
-    while len(await client.tasks.list(QUEUE, [TaskState.CLAIMED])) < SLOTS:
-        assert time.monotonic() < deadline, "the agents do not claim the tasks"
-        await asyncio.sleep(0.02)
+
+    def are_both_busy() -> bool:
+        starts = Counter(started.read_text().split())
+        return sum(count >= SLOTS // 2 for count in starts.values()) == 2
+
+    await eventually(are_both_busy, 60, "the agents start the tasks")
     return [task.task_id for task in submitted]
 
 
