@@ -96,6 +96,7 @@ class _Sentinels:
                     pass_fds=fds,
                     process_group=0,
                 )
+        self._inner.was_signalled(ask=True)  # waits until it has joined the worker's group
         self._reaped = _usage_of_reaped_children()
 
     def stop(self) -> None:

@@ -220,6 +220,25 @@ async def test_a_signal_to_the_group_records_no_half_outcome(site, host, number)
     assert len(site.ledger()) == 2 * 6 + 1, "the effect was not repeated"
 
 
+SIGNALLED_AT_ONCE = """
+import os, signal, subprocess
+from agentnode.runners import sentinels
+
+sentinels._PROGRAM = "import time; time.sleep(0.5)\\n" + sentinels._PROGRAM  # a busy machine
+signal.signal(signal.SIGTERM, lambda *_: None)
+with sentinels.sentinels():
+    unsignalled = sentinels.watch()
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE):
+        os.killpg(0, signal.SIGTERM)
+    print(unsignalled.is_broken())
+"""
+
+
+def test_a_signal_right_after_the_start_is_noticed():
+    command = [sys.executable, "-c", SIGNALLED_AT_ONCE]
+    assert subprocess.check_output(command, start_new_session=True, text=True) == "True\n"
+
+
 @pytest.mark.parametrize(("host", "types"), [("run", ["apart", "value"]), ("exec", [""])])
 async def test_a_signal_to_the_service_costs_no_attempt(site, host, types):
     async with site.worker(host) as first:
