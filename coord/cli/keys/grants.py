@@ -88,6 +88,11 @@ async def keep(
 
 async def hold(cli: Remote, tokens: Mapping[str, int], lost: asyncio.Event) -> int:
     """Keep the grants until a signal comes or one is lost."""
+    asked = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    with suppress(NotImplementedError):  # on Windows, Ctrl-C cancels this task instead
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, asked.set)
     for name, token in tokens.items():
         if cli.out.is_json:
             show = cli.out.json if len(tokens) == 1 else cli.out.json_line
@@ -95,11 +100,6 @@ async def hold(cli: Remote, tokens: Mapping[str, int], lost: asyncio.Event) -> i
         else:
             cli.out.line(f"{name} held with fencing token {token}; press Ctrl-C to release it")
     cli.out.flush()
-    asked = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    with suppress(NotImplementedError):  # on Windows, Ctrl-C cancels this task instead
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, asked.set)
     await first_of(asked.wait(), lost.wait())
     return 0
 
