@@ -628,7 +628,8 @@ class DurableCall:
             timers = self._timeouts()
             fired = [timers[name] for name in record["timeouts"] if name in timers]
             for timer in fired:
-                timeouts.expire(timer, run.branches)
+                if not timeouts.expire(timer, run.branches):
+                    run.warn_once("deadline", f"{self._call} {timeouts.REPEATED}")
             if may_run and not fired and not timeouts.has_sleeping_task(run.branches):
                 run.order.activity()
                 turn.finish()

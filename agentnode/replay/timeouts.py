@@ -33,6 +33,10 @@ UNRECORDED: Final = (
     "outlived a timeout that did not cancel it. That timeout is not recorded, so a restarted"
     " handler may take another path: race the call against ctx.sleep instead"
 )
+REPEATED: Final = (
+    "timed out before, and replay waits for that anyio deadline again, because another task of the"
+    " handler is busy and may still produce a result: race the call against ctx.sleep instead"
+)
 
 
 class _Waiter(NamedTuple):
@@ -85,13 +89,16 @@ def around(parent: Branch) -> dict[str, Timer]:
     return parent.timeouts
 
 
-def expire(timer: Timer, branches: Branches) -> None:
-    """Fire the timeout now. One of anyio runs its course instead while another branch awaits
-    something that is not recorded: released programs rely on getting that branch's result."""
+def expire(timer: Timer, branches: Branches) -> bool:
+    """Fire the timeout now, or return False. One of anyio runs its course while another branch,
+    even outside its scope, awaits something that is not recorded: released programs rely on getting
+    that branch's result."""
+    if timer.expired():
+        return True
     if isinstance(timer, _Deadline) and not all(map(_joins_group, busy_branches(branches))):
-        return
-    if not timer.expired():
-        timer.reschedule(asyncio.get_running_loop().time())
+        return False
+    timer.reschedule(asyncio.get_running_loop().time())
+    return True
 
 
 def has_cancelled(timer: Timer) -> bool:

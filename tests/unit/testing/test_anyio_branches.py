@@ -4,6 +4,7 @@ import asyncio
 
 import anyio
 import pytest
+from structlog.testing import capture_logs
 
 from agentnode import Agent, Context
 from coord.testing import crash_everywhere
@@ -74,8 +75,23 @@ async def test_replay_does_not_wait_for_the_deadline_of_a_single_call(cluster):
             await slow(ctx)
         durations_s.append(round(anyio.current_time() - began_s))
 
-    await replayed(cluster, body)
+    with capture_logs() as logs:
+        await replayed(cluster, body)
     assert durations_s == [30, 0]
+    assert not [one for one in logs if one["log_level"] == "warning"]
+
+
+async def test_a_branch_outside_the_scope_keeps_its_result_and_the_wait_is_explained(cluster):
+    async def body(ctx, found):
+        lookup = asyncio.create_task(parsed_result(ctx, found))
+        with anyio.move_on_after(10):
+            await slow(ctx)
+        lookup.cancel()
+
+    with capture_logs() as logs:
+        assert await replayed(cluster, body) == ["found"]
+    (warning,) = [one for one in logs if one["log_level"] == "warning"]
+    assert "waits for that anyio deadline again" in str(warning)
 
 
 async def test_a_scope_that_was_cancelled_early_has_not_timed_out(cluster):
