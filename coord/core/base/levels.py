@@ -101,7 +101,9 @@ new level. The level never goes down.
               a cancellation or signal can follow a replaced task to its successor;
               a workflow that continues leaves alone a task that has ended during its pause;
               a task with needs that enters an empty queue always opens its tenant's account;
-              affinity forgets a worker's offer as soon as it is removed
+              affinity forgets a worker's offer as soon as it is removed;
+              a limit that loses its label has no version;
+              gangs wait while a limit with keys is being changed
 
 Levels up to 9 are released, so their rules must not change.
 

@@ -238,7 +238,7 @@ def _behind_gang(
     """Why a task waits although workers have free slots: all that could take it keep these."""
     tables: SchedulingTables = state.parts["scheduling"]
     one, ready = _class_of(queue, task), queue.ready
-    gang = gang_before(tables, queue.name, ready, ready.next_in(one), at)
+    gang = gang_before(tables, queue.name, ready, ready.next_in(one), at, state.level)
     if gang is None:
         return []
     able = [worker for worker in workers if worker_room(tables, worker, one)]

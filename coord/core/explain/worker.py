@@ -131,7 +131,7 @@ def _look_at(
     for one in islice(backlog.classes.values(), most_classes):
         room = room_for(tables, namespace, backlog, one, session_id, at)
         if room and backlog.gangs:
-            gang = gang_before(tables, queue.name, backlog, backlog.next_in(one), at)
+            gang = gang_before(tables, queue.name, backlog, backlog.next_in(one), at, state.level)
             if gang is not None and is_held_back(tables, session_id, gang):
                 room, size = 0, backlog.takeable_in(gang)
                 found["order", name] = behind_gang(name, size)

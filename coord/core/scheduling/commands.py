@@ -40,6 +40,7 @@ from coord.core.scheduling.limits import limits, rates
 from coord.core.scheduling.limits.breakers import Breaker
 from coord.core.scheduling.limits.budgets import LimitBudget
 from coord.core.scheduling.limits.keys import (
+    REKEYING_LEVEL,
     begin_rekeying,
     look,
     pause_key,
@@ -201,6 +202,8 @@ def _set_keyed(ctx: Context, tables: SchedulingTables, limit: Limit, wanted: Lim
     if limit.by and limit.by != before:
         tables.limit_keyed(ctx, (limit.name[0], limit.by))
     limit.version = ctx.revision + 1  # which the change is about to take
+    if not limit.by and ctx.level >= REKEYING_LEVEL:
+        limit.version = 0  # its row stores none
     limit.rate = limit.budget = limit.breaker = None
     limits.adopt(limit, wanted, ctx.now_ms)
     begin_rekeying(ctx, tables, limit.name, before)

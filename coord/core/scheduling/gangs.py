@@ -25,6 +25,7 @@ from coord.core.scheduling.blockers import (
     too_narrow_for_gang,
 )
 from coord.core.scheduling.lanes import ClassKey, Place, SchedulingClass
+from coord.core.scheduling.limits.keys import REKEYING_LEVEL
 from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.placement import could_take
@@ -35,12 +36,14 @@ _MAX_TRIED: Final = 8  # gangs of a queue, by one claim or match
 
 
 def open_gangs(
-    tables: SchedulingTables, queue: Name, backlog: Backlog, at: Moment
+    tables: SchedulingTables, queue: Name, backlog: Backlog, at: Moment, level: int
 ) -> list[SchedulingClass]:
     """Return gangs that lack nothing but free slots, as far as their keys and limits go: the first
     ones in order."""
     places = []
     for one in backlog.gangs.values():
+        if level >= REKEYING_LEVEL and _has_changing_limit(tables, queue[0], one):
+            continue
         place = backlog.next_in(one)
         if place is not None and _may_begin(tables, queue, backlog, one, at):
             places.append((place, one))
@@ -59,12 +62,24 @@ def holding_gang(
 
 
 def gang_before(
-    tables: SchedulingTables, queue: Name, backlog: Backlog, place: Place | None, at: Moment
+    tables: SchedulingTables,
+    queue: Name,
+    backlog: Backlog,
+    place: Place | None,
+    at: Moment,
+    level: int,
 ) -> SchedulingClass | None:
     """Return the gang that holds slots back from a task at this place, if any."""
-    gang = holding_gang(tables, queue, open_gangs(tables, queue, backlog, at), backlog)
+    gang = holding_gang(tables, queue, open_gangs(tables, queue, backlog, at, level), backlog)
     gang_at = None if gang is None else backlog.next_in(gang)
     return gang if gang_at is not None and place is not None and gang_at < place else None
+
+
+def _has_changing_limit(tables: SchedulingTables, namespace: str, one: SchedulingClass) -> bool:
+    """Until a change has reached a key, its gates have the old room, except on a restored node."""
+    demands = one.key[1]
+    limits = () if demands is None else demands.limits
+    return any((namespace, name) in tables.rekeyings for name, _ in limits)
 
 
 def _may_begin(

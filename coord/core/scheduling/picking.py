@@ -78,7 +78,7 @@ class Picker:
         heapify(heap)
         self._looks_left = _MAX_LOOKS
         if backlog.gangs:
-            gangs = open_gangs(tables, queue, backlog, self._at)
+            gangs = open_gangs(tables, queue, backlog, self._at, ctx.level)
             gang = holding_gang(tables, queue, gangs, backlog)
             if gang is not None and is_held_back(tables, session_id, gang):
                 self._gang = gang

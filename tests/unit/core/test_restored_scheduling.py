@@ -1,15 +1,19 @@
-"""A node that has loaded a snapshot keeps the same accounts and pins as one that never stopped."""
+"""A node that has loaded a snapshot schedules tasks like one that never stopped."""
+
+import pytest
 
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
-from coord.core.scheduling.commands import DrainWorker
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.commands import DeleteLimit, DrainWorker, SetLimit
+from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
 from coord.core.tasks.commands.queues import DeleteQueue, SetQueue
 from coord.core.tasks.commands.reports import FailItem, FailTasks
 from coord.core.tasks.commands.submit import SubmitTasks
@@ -34,6 +38,8 @@ class Nodes:
     def apply(self, requests):
         applied = [one.apply(Batch(self.now_ms, self.now_ms, requests)) for one in self.machines]
         assert len({one.digest() for one in self.machines}) == 1
+        for one in self.machines:
+            check_state(one.state)
         return applied[0].replies
 
     def add_restored_node(self):
@@ -45,6 +51,16 @@ class Nodes:
 
     def submit(self, needs=None):
         self.do(SubmitTasks([TaskSpec("q", b"", max_attempts=3, needs=needs)]))
+
+    def submit_limited(self, queue, tenant, count, gang=False):
+        needs = Needs(Demands(limits=(("model", 1),)))
+        spec = TaskSpec(queue, b"", needs=needs, labels={"tenant": tenant})
+        self.do(SubmitTasks([spec] * count, gang=gang))
+
+    def finish_rekeying(self):
+        assert self.machines[0].state.parts["scheduling"].rekeyings
+        while self.machines[0].state.parts["scheduling"].rekeyings:
+            self.do()
 
     def claim(self, session_id):
         (task,) = self.do(ClaimTasks(("q",), 1, 600_000), session_id).tasks
@@ -101,3 +117,39 @@ def test_a_task_is_pinned_while_a_session_takes_several_batches_to_end():
     submit = SubmitTasks([TaskSpec("q", b"", needs=sticky)])
     nodes.apply([Request(CloseSession(busy), None), Request(submit, None)])
     assert busy in nodes.machines[0].state.sessions
+
+
+def test_a_limit_loses_its_label():
+    nodes = Nodes()
+    nodes.do(SetLimit("model", slots=1, by="tenant"))
+    nodes.finish_rekeying()
+    nodes.submit_limited("q", "a", 130)
+    nodes.do(SetLimit("model", slots=1))
+
+    nodes.add_restored_node()
+    nodes.finish_rekeying()
+    assert len(nodes.do(ClaimTasks(("q",), 10, 60_000), nodes.first).tasks) == 1
+
+
+@pytest.mark.parametrize(
+    ("slots", "change", "begun"),
+    [
+        (1, SetLimit("model", slots=2, by="tenant"), 2),
+        (2, SetLimit("model", slots=1, by="tenant"), 0),
+        (1, DeleteLimit("model"), 2),
+    ],
+)
+def test_a_gang_waits_until_the_change_of_a_limit_has_reached_all_keys(slots, change, begun):
+    nodes = Nodes()
+    worker = nodes.do(OpenSession(600_000, b"w", "worker", "w", {}, ("q",), 4)).session_id
+    claim = WaitingClaim(RequestId(worker, 0, 0), ClaimTasks(("q",), 4, 60_000))
+    nodes.do(SetLimit("model", slots=slots, by="tenant"))
+    nodes.finish_rekeying()
+    nodes.submit_limited("other", "a", 250)
+    nodes.submit_limited("q", "b", 2, gang=True)
+    nodes.do(change)
+
+    nodes.add_restored_node()
+    assert not nodes.do(MatchTasks("q", (claim,))).replies[0].tasks
+    nodes.finish_rekeying()
+    assert len(nodes.do(MatchTasks("q", (claim,))).replies[0].tasks) == begun

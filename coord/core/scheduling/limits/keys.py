@@ -44,6 +44,7 @@ REKEYING: Final = "rekeying"
 knows what is in use of a key."""
 
 OVERRIDES_LEVEL: Final = 9
+REKEYING_LEVEL: Final = 10  # from which a restore during a change of a limit alters no result
 
 _REFRESHED_FIRST: Final = 32
 _RECHECK_MS: Final = 60_000  # a key is not notified when its waiting tasks are cancelled

@@ -252,7 +252,8 @@ class _Match:
             self._guests[seat.position].picker = picker
         if not queue.ready.gangs or ctx.behind:  # members of a gang may still have to come
             return []
-        return open_gangs(tables, queue.name, queue.ready, Moment(ctx.now_ms, ctx.wall_ms))
+        at = Moment(ctx.now_ms, ctx.wall_ms)
+        return open_gangs(tables, queue.name, queue.ready, at, ctx.level)
 
     def _next(self) -> tuple[Place | None, list[Seat]]:
         """The place of the task that is next for any of the workers, and those that can take it."""
