@@ -206,7 +206,8 @@ def _check_classes(queue: Queue, backlog: Backlog) -> None:
             special.append(key)
     invariant(sorted(plain) == list(backlog.heads), "first tasks of plain classes", queue.name)
     invariant(set(special) == set(backlog.special), "classes that are not plain", special)
-    invariant(pinned == len(backlog.pins or ()), "pinned classes", (queue.name, pinned))
+    if backlog is queue.ready or queue.reorder is None:  # an unfinished view shares all the pins
+        invariant(pinned == len(backlog.pins or ()), "pinned classes", (queue.name, pinned))
     counted = backlog.special.keys() <= queue.keyed.kinds.keys()
     invariant(counted, "classes that are not plain are bounded", queue.name)
     for one in backlog.special.values():
