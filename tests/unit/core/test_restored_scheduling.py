@@ -16,9 +16,15 @@ from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
 from coord.core.tasks.commands.queues import DeleteQueue, SetQueue
 from coord.core.tasks.commands.reports import FailItem, FailTasks
-from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
+
+
+def limited(queue, tenant, count, gang=False):
+    needs = Needs(Demands(limits=(("model", 1),)))
+    spec = TaskSpec(queue, b"", needs=needs, labels={"tenant": tenant})
+    return SubmitTasks([spec] * count, gang=gang)
 
 
 class Nodes:
@@ -51,11 +57,6 @@ class Nodes:
 
     def submit(self, needs=None):
         self.do(SubmitTasks([TaskSpec("q", b"", max_attempts=3, needs=needs)]))
-
-    def submit_limited(self, queue, tenant, count, gang=False):
-        needs = Needs(Demands(limits=(("model", 1),)))
-        spec = TaskSpec(queue, b"", needs=needs, labels={"tenant": tenant})
-        self.do(SubmitTasks([spec] * count, gang=gang))
 
     def finish_rekeying(self):
         assert self.machines[0].state.parts["scheduling"].rekeyings
@@ -123,7 +124,7 @@ def test_a_limit_loses_its_label():
     nodes = Nodes()
     nodes.do(SetLimit("model", slots=1, by="tenant"))
     nodes.finish_rekeying()
-    nodes.submit_limited("q", "a", 130)
+    nodes.do(limited("q", "a", 130))
     nodes.do(SetLimit("model", slots=1))
 
     nodes.add_restored_node()
@@ -145,11 +146,27 @@ def test_a_gang_waits_until_the_change_of_a_limit_has_reached_all_keys(slots, ch
     claim = WaitingClaim(RequestId(worker, 0, 0), ClaimTasks(("q",), 4, 60_000))
     nodes.do(SetLimit("model", slots=slots, by="tenant"))
     nodes.finish_rekeying()
-    nodes.submit_limited("other", "a", 250)
-    nodes.submit_limited("q", "b", 2, gang=True)
+    nodes.do(limited("other", "a", 250))
+    nodes.do(limited("q", "b", 2, gang=True))
     nodes.do(change)
 
     nodes.add_restored_node()
     assert not nodes.do(MatchTasks("q", (claim,))).replies[0].tasks
     nodes.finish_rekeying()
+    assert len(nodes.do(MatchTasks("q", (claim,))).replies[0].tasks) == begun
+
+
+@pytest.mark.parametrize(("before", "after", "begun"), [(1, 2, 2), (2, 1, 0)])
+def test_a_key_learns_of_a_change_although_its_older_task_has_left(before, after, begun):
+    nodes = Nodes()
+    worker = nodes.do(OpenSession(600_000, b"w", "worker", "w", {}, ("q",), 4)).session_id
+    claim = WaitingClaim(RequestId(worker, 0, 0), ClaimTasks(("q",), 4, 60_000))
+    nodes.do(SetLimit("model", slots=before, by="tenant"))
+    nodes.finish_rekeying()
+    older = nodes.do(limited("q", "b", 1)).tasks[0][0]
+    change = SetLimit("model", slots=after, by="tenant")
+    nodes.apply([Request(one) for one in (change, limited("q", "b", 2, True), CancelTask(older))])
+    nodes.finish_rekeying()
+
+    nodes.add_restored_node()
     assert len(nodes.do(MatchTasks("q", (claim,))).replies[0].tasks) == begun

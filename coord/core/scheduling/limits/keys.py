@@ -389,6 +389,8 @@ def look_for(ctx: Context, tables: SchedulingTables, gates: tuple[Gate, ...]) ->
             if _is_too_small(ctx, tables, gate.key) or _pause_above(tables, name) > ctx.now_ms:
                 _open(ctx, tables, name)
                 look(ctx, tables, name)
+            elif name[0] in tables.rekeyings and ctx.level >= REKEYING_LEVEL:
+                _tell(ctx, tables, gate.key)  # the older task that the change would visit may leave
         elif not gate.room and (key.seen_ms < ctx.now_ms or not gate.lanes):
             look(ctx, tables, key.name)
 
