@@ -13,7 +13,7 @@ from typing import Any
 from coord.core.auth.authorize import Guard
 from coord.core.base.bounds import validate_request_id
 from coord.core.base.context import Context
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import EXACT_RESTORE_LEVEL, HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import session_not_found
 from coord.core.batch import Applied, Batch, Command, Reply, Request
@@ -237,6 +237,8 @@ def _run_chores(ctx: Context, bound: Bound) -> None:
             done = chore.go_on(ctx, tables, left)
             left -= done
             ctx.expiries_left -= done
+    if ctx.level >= EXACT_RESTORE_LEVEL:  # no request may follow, and snapshots omit notifications
+        _follow(ctx, bound)
 
 
 def _has_chores(bound: Bound) -> bool:

@@ -103,7 +103,10 @@ new level. The level never goes down.
               a task with needs that enters an empty queue always opens its tenant's account;
               affinity forgets a worker's offer as soon as it is removed;
               a limit that loses its label has no version;
-              gangs wait while a limit with keys is being changed
+              gangs wait while a limit with keys is being changed;
+              workflows react to chores in the same entry, and a map records that it has lost tasks;
+              an erasure aborts retried handlers, and does not wait for an emptied journal;
+              a purge releases child workflows in the order of their nodes
 
 Levels up to 9 are released, so their rules must not change.
 
@@ -117,3 +120,6 @@ from typing import Final
 
 HIGHEST_LEVEL: Final = 10
 """The highest level that this build supports."""
+
+EXACT_RESTORE_LEVEL: Final = 10
+"""Below this level, some rules read derived state that differs after a restore."""

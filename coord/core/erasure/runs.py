@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from itertools import chain
 from typing import Any, Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.erasure.state import ErasureTables, Found, Wanted
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
@@ -20,7 +22,15 @@ from coord.core.workflows.evaluation.engine import follow
 from coord.core.workflows.lifecycle.instances import begin_purge, release_key
 from coord.core.workflows.lifecycle.keys import blocks_key
 from coord.core.workflows.lifecycle.transitions import arm, has_pending_handlers, revoke, stop
-from coord.core.workflows.state.records import GOES_ON, TERMINAL, Undo, Why, Workflow, WorkflowState
+from coord.core.workflows.state.records import (
+    GOES_ON,
+    TERMINAL,
+    NodeState,
+    Undo,
+    Why,
+    Workflow,
+    WorkflowState,
+)
 
 _REASON: Final = "its data is being erased"
 
@@ -107,10 +117,19 @@ def stop_run(ctx: Context, tables: ErasureTables, serial: int, *, abort: bool) -
 
 def _abort_cleanup(ctx: Context, tables: ErasureTables, workflow: Workflow) -> None:
     """Cleanup runs one task at a time, and the end of each starts the next."""
-    while ctx.steps_left > 0 and workflow.made and _is_running(tables, workflow.made[-1]):
+    while ctx.steps_left > 0 and _is_running(tables, serial := _cleaner(ctx, tables, workflow)):
         ctx.steps_left -= 1
-        _cancel_task(ctx, tables, workflow.made[-1])
+        _cancel_task(ctx, tables, serial)
         follow(ctx, tables.flows)
+
+
+def _cleaner(ctx: Context, tables: ErasureTables, workflow: Workflow) -> int:
+    """Return the task that may be cleaning up, or 0. A retried handler is not the newest task."""
+    newest = reversed(workflow.made)
+    if ctx.level < EXACT_RESTORE_LEVEL:
+        return next(newest, 0)
+    handlers = [run.task for run in workflow.handlers if run.state == NodeState.OPEN]
+    return next(filter(tables.tasks.tasks.__contains__, chain(handlers, newest)), 0)
 
 
 def _cancel_task(ctx: Context, tables: ErasureTables, serial: int) -> None:

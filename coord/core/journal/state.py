@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sharded import ShardedDict
@@ -574,7 +575,8 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
             if entry.input:
                 tasks.input_sizes.count(entry.input, -1)
                 ctx.refs.drop(OWNERLESS, entry.input)
-        if len(ids) < left:
+        rest = tables.storage.rows.keys_between((serial, 0), (serial + 1, 0))
+        if len(ids) < left or (ctx.level >= EXACT_RESTORE_LEVEL and next(rest, None) is None):
             tasks.left_journals.pop_first()
             tables.storage.indexes.discard(serial)
             _unlist_all(tables, serial)

@@ -113,6 +113,10 @@ class Flows(Protocol):
         """Return what halts a task: its workflow, or one above it. Compensating tasks continue."""
         ...
 
+    def forgotten(self, ctx: Context, task: Task) -> None:
+        """Note that a task of a workflow is purged, possibly before that workflow."""
+        ...
+
     def set_aside(self, task: Task) -> None:
         """A task waits again while some workflow is halted: if it is its own, have the task taken
         out of its queue."""

@@ -5,10 +5,8 @@ import pytest
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import RequestId
-from coord.core.batch import Batch, Request
+from coord.core.batch import Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.invariants import check_state
-from coord.core.machine import Machine
 from coord.core.scheduling.commands import DeleteLimit, DrainWorker, SetLimit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import CloseSession, OpenSession
@@ -18,7 +16,7 @@ from coord.core.tasks.commands.queues import DeleteQueue, SetQueue
 from coord.core.tasks.commands.reports import FailItem, FailTasks
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from tests.support.core_rows import read_rows
+from tests.support.core_replicas import Replicas
 
 
 def limited(queue, tenant, count, gang=False):
@@ -27,34 +25,7 @@ def limited(queue, tenant, count, gang=False):
     return SubmitTasks([spec] * count, gang=gang)
 
 
-class Nodes:
-    def __init__(self, level=HIGHEST_LEVEL):
-        self.machines, self.now_ms = [Machine()], 1_000
-        self.do(RaiseLevel(level))
-        self.first, self.second = (
-            self.do(OpenSession(600_000, nonce)).session_id for nonce in (b"1", b"2")
-        )
-
-    def do(self, command=None, session_id=0):
-        identity = RequestId(session_id, 0, 0) if session_id else None
-        requests = [] if command is None else [Request(command, identity)]
-        replies = self.apply(requests)
-        return replies[0] if requests else None
-
-    def apply(self, requests):
-        applied = [one.apply(Batch(self.now_ms, self.now_ms, requests)) for one in self.machines]
-        assert len({one.digest() for one in self.machines}) == 1
-        for one in self.machines:
-            check_state(one.state)
-        return applied[0].replies
-
-    def add_restored_node(self):
-        self.machines.append(Machine.from_rows(read_rows(self.machines[0])))
-
-    def wait(self, duration_ms):
-        self.now_ms += duration_ms
-        self.do()
-
+class Nodes(Replicas):
     def submit(self, needs=None):
         self.do(SubmitTasks([TaskSpec("q", b"", max_attempts=3, needs=needs)]))
 

@@ -147,6 +147,8 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
         del tables.finished[serial]
     elif task.state is COMPLETED:
         queue.kept_by_flows -= 1
+    if task.flow is not None:
+        tables.flows.forgotten(ctx, task)
     tables.family.remove(ctx, serial, task.token)
     tables.extensions.remove(serial)
     if serial in tables.blobs.owners:

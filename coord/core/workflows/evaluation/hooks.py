@@ -6,6 +6,7 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
@@ -104,6 +105,15 @@ class Hooks:
             handler_ended(ctx, self._tables, task, by)
         else:
             task_ended(ctx, self._tables, task, by)
+
+    def forgotten(self, ctx: Context, task: Task) -> None:
+        """Have a map record its loss, because a restore finds only the tasks that still exist."""
+        assert task.flow is not None
+        serial, place, unit = task.flow
+        if unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL and self._workflow_of(task).retention_ms:
+            node = self._tables.nodes.get((serial, place))
+            if node is not None and node.tasks is not None and not node.lost:
+                self._tables.nodes.edit((serial, place)).lost = True
 
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be put back: only a node that asks for a

@@ -9,6 +9,7 @@ from itertools import chain, islice
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value
@@ -274,8 +275,9 @@ def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
 def _release_children(ctx: Context, tables: FlowTables, workflow: Workflow, at_most: int) -> int:
     """Leave up to so many children that a purged workflow has kept to their own retention. Return
     their number."""
-    released = 0
-    for serials in (workflow.undoable or {}).values():
+    released, by_node = 0, workflow.undoable or {}
+    for place in sorted(by_node) if ctx.level >= EXACT_RESTORE_LEVEL else by_node:
+        serials = by_node[place]
         while serials and released < at_most:
             child = tables.workflows.edit(serials.pop())
             child.undo_state = int(Undo.NONE)

@@ -327,6 +327,7 @@ class FlowNode:
     call: int = 0  # a hash of what it does and its input, if a task has added it; from level 7 on
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
+    lost: bool = False  # of a map: some of its tasks were deleted; from level 10 on
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 

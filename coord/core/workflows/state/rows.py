@@ -327,6 +327,7 @@ def _node_row(n: FlowNode) -> Row:
         n.call,
         n.redo,
         n.cut,
+        n.lost,
     )
 
 

@@ -1,0 +1,141 @@
+"""A node that has loaded a snapshot runs and purges workflows like one that never stopped."""
+
+import pytest
+
+from coord.core.base.limits import Limits
+from coord.core.base.refusal import Rejected
+from coord.core.erasure.commands import Erase
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.sessions.commands import OpenSession
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import DeleteQueue
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import RetryTask, SubmitTasks
+from coord.core.tasks.declared.commands import DeclareTaskTypes
+from coord.core.tasks.declared.records import TaskType
+from coord.core.tasks.flows import Commit, CommittedItem
+from coord.core.tasks.spec import TaskSpec
+from coord.core.workflows.definitions.model import NO_CLEANUP, Cleanup, Definition
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.state.records import WorkflowState
+from coord.core.workflows.state.tables import flow_tables
+from tests.support.core_replicas import Replicas
+from tests.support.core_workflows import digest_of, node_of
+
+
+class Nodes(Replicas):
+    def run(self, command):
+        reply = self.do(command, self.first)
+        assert not isinstance(reply, Rejected), reply
+        self.finish_chores()
+        return reply
+
+    def define(self, name, *nodes, cleanup=NO_CLEANUP):
+        nodes = tuple(node_of(one) if isinstance(one, str) else one for one in nodes)
+        self.run(PutDefinition(Definition(name, nodes, cleanup=cleanup), b"", digest_of(name)))
+
+    def start(self, *nodes, cleanup=NO_CLEANUP):
+        self.define("root", *nodes, cleanup=cleanup)
+        self.run(StartWorkflow("w", "root", b"", (), 60_000))
+
+    def claim(self, queue):
+        return [task[:2] for task in self.run(ClaimTasks((queue,), 1_000, 600_000)).tasks]
+
+    def complete(self, queue, items=0):
+        commit = Commit(items=(CommittedItem(b"1"),) * items) if items else None
+        tasks = self.claim(queue)
+        self.run(CompleteTasks([CompleteItem(*task, b"1", None, commit) for task in tasks]))
+
+    def fail(self, tasks):
+        self.run(FailTasks([FailItem(*task, "", False) for task in tasks]))
+
+    def delete(self, queue):
+        self.run(DeleteQueue(queue, force=True, limit=100))
+
+    @property
+    def workflow(self):
+        return next(flow_tables(self.machines[-1].state).workflows.values())
+
+
+def test_a_map_over_deleted_results_fails():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=m", "gate/<a", "b/<gate+a/map=a.")
+    nodes.complete("q", items=2)
+    nodes.complete("m")
+    nodes.delete("m")
+
+    nodes.add_restored_node()
+    nodes.complete("q")
+    assert nodes.workflow.state is WorkflowState.FAILED
+
+
+def test_a_deleted_map_does_not_count_as_undone_although_its_items_are_gone_too():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=m", "b/<a/map=a./queue=m/undo=u", "last/<b")
+    nodes.complete("q", items=2)
+    nodes.complete("m")
+    nodes.complete("m")
+    nodes.delete("m")
+
+    nodes.add_restored_node()
+    nodes.fail(nodes.claim("q"))
+    state = nodes.machines[-1].state
+    assert "COMPENSATION_FAILED" in [one.state.name for one in flow_tables(state).nodes.values()]
+
+
+def test_a_workflow_reacts_to_a_chore_in_an_entry_without_requests():
+    nodes = Nodes()
+    nodes.start(node_of("a")._replace(does=TaskSpec("q", b"", type="t")))
+    worker = nodes.do(OpenSession(600_000, b"w", "worker", "w", {}, ("q",))).session_id
+    options = TaskSpec("", b"", max_attempts=2, schedule_to_start_timeout_ms=1_000)
+    nodes.do(DeclareTaskTypes("q", "", "f", (TaskType("t", options),)), worker)
+    nodes.wait(5_000)
+
+    nodes.add_restored_node()
+    nodes.finish_chores()
+    assert nodes.workflow.state is WorkflowState.FAILED
+
+
+@pytest.mark.parametrize("deletes_queue", [False, True])
+def test_an_erasure_aborts_a_retried_handler(deletes_queue):
+    nodes = Nodes()
+    nodes.start("a", cleanup=Cleanup(TaskSpec("failure", b""), TaskSpec("exit", b"")))
+    nodes.fail(nodes.claim("q"))
+    (handler,) = nodes.claim("failure")
+    nodes.fail([handler])
+    nodes.complete("exit")
+    nodes.run(RetryTask(handler[0]))
+    if deletes_queue:
+        nodes.delete("exit")
+
+    nodes.add_restored_node()
+    assert not nodes.run(Erase("abort", "workflows", (str(nodes.workflow.serial),))).pending
+
+
+def test_an_erasure_wipes_after_a_journal_has_used_up_the_budget_of_an_entry_exactly():
+    nodes = Nodes()
+    nodes.run(SubmitTasks([TaskSpec("q", b"")]))
+    (task,) = nodes.claim("q")
+    for part in range(4):
+        nodes.run(WriteJournal([JournalItem(*task, f"{part}:{n}", 1, b"1") for n in range(500)]))
+    nodes.fail([task])
+    nodes.delete("q")
+
+    nodes.add_restored_node()
+    assert nodes.run(Erase("wipe")).wipe_revision
+
+
+def test_a_purge_releases_children_that_have_completed_out_of_order():
+    nodes = Nodes(limits=Limits(max_workflow_steps=2))
+    for name in ("fast", "slow"):
+        nodes.define(name, f"a/undo=u/queue={name}")
+    nodes.start("plan", "first/child=slow", "each/<plan/map=plan/child=fast")
+    nodes.complete("q", items=30)
+    for queue in ("fast", "slow"):
+        nodes.complete(queue)
+    assert nodes.workflow.state is WorkflowState.COMPLETED
+
+    nodes.add_restored_node()
+    nodes.wait(60_000)
+    assert any(nodes.workflow.undoable.values()), "the replicas were compared during the purge"
