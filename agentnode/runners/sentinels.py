@@ -54,6 +54,10 @@ class _Sentinel:
         self._poll = select.poll()
         self._poll.register(link, select.POLLIN)
 
+    def wait_until_ready(self) -> None:
+        """Return when the sentinel has started or failed. One that is too slow stays usable."""
+        self._poll.poll(_ECHO_TIMEOUT_S * 1_000)
+
     def was_signalled(self, *, ask: bool) -> bool:
         """Return whether the sentinel has died or, with `ask`, is about to. One that could not
         start knows nothing."""
@@ -96,7 +100,7 @@ class _Sentinels:
                     pass_fds=fds,
                     process_group=0,
                 )
-        self._inner.was_signalled(ask=True)  # waits until it has joined the worker's group
+        self._inner.wait_until_ready()  # or it would miss a signal to the worker's group
         self._reaped = _usage_of_reaped_children()
 
     def stop(self) -> None:

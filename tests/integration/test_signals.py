@@ -239,6 +239,21 @@ def test_a_signal_right_after_the_start_is_noticed():
     assert subprocess.check_output(command, start_new_session=True, text=True) == "True\n"
 
 
+WITHOUT_SENTINELS = """
+import signal, sys
+from agentnode.runners import sentinels
+
+sys.frozen = True
+signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+with sentinels.sentinels():
+    print(sentinels.watch().is_broken())
+"""
+
+
+def test_a_frozen_application_starts_with_the_default_action_for_sigpipe():
+    assert subprocess.check_output([sys.executable, "-c", WITHOUT_SENTINELS]) == b"False\n"
+
+
 @pytest.mark.parametrize(("host", "types"), [("run", ["apart", "value"]), ("exec", [""])])
 async def test_a_signal_to_the_service_costs_no_attempt(site, host, types):
     async with site.worker(host) as first:
