@@ -229,7 +229,7 @@ def _gang(state: State, queue: Queue, task: Task, at: Moment) -> list[Blocker]:
     if demands is None or not demands.gang:
         return []
     tables: SchedulingTables = state.parts["scheduling"]
-    return gang_blockers(tables, queue.name, queue.ready, _class_of(queue, task), at)
+    return gang_blockers(tables, queue.name, _class_of(queue, task), at)
 
 
 def _behind_gang(

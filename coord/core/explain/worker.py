@@ -169,7 +169,7 @@ def _blockers(
     if not queue.ready.takeable_in(one):
         found += _full_keys(tables, one, at)
     if demands is not None and demands.gang and not found:
-        found += gang_blockers(tables, queue.name, queue.ready, one, at)
+        found += gang_blockers(tables, queue.name, one, at)
     return found
 
 

@@ -305,18 +305,6 @@ class Backlog(LaneOrder):
             size = sum([len(lane.ranks) for lane in one.lanes.values()])  # there is one
         return size - self.takeable_in(one)
 
-    def may_run_together(self, one: SchedulingClass) -> bool:
-        """Return whether the keys of a class have room for all its tasks at once."""
-        return self.narrow_gate(one) is None
-
-    def narrow_gate(self, one: SchedulingClass) -> Gate | None:
-        """Return a gate that has no room for all tasks of a class at once, if there is one."""
-        wanted: dict[Gate, int] = {}
-        for lane in one.lanes.values():
-            for gate in lane.gates:
-                wanted[gate] = wanted.get(gate, 0) + len(lane.ranks)
-        return next((gate for gate, count in wanted.items() if count > gate.room), None)
-
     def ranks_in(self, one: SchedulingClass) -> list[int]:
         """The ranks of all tasks of a class, in order."""
         return sorted([rank for lane in one.lanes.values() for rank in lane.ranks])

@@ -24,8 +24,8 @@ from coord.core.scheduling.blockers import (
     held_by_gang,
     too_narrow_for_gang,
 )
-from coord.core.scheduling.lanes import ClassKey, Place, SchedulingClass
-from coord.core.scheduling.limits.keys import REKEYING_LEVEL
+from coord.core.scheduling.lanes import ClassKey, Gate, Place, SchedulingClass
+from coord.core.scheduling.limits.keys import REKEYING_LEVEL, room_of
 from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.placement import could_take
@@ -42,21 +42,19 @@ def open_gangs(
     ones in order."""
     places = []
     for one in backlog.gangs.values():
-        if level >= REKEYING_LEVEL and _has_changing_limit(tables, queue[0], one):
-            continue
         place = backlog.next_in(one)
-        if place is not None and _may_begin(tables, queue, backlog, one, at):
+        if place is not None and _may_begin(tables, queue, one, at, level):
             places.append((place, one))
     return [one for _, one in nsmallest(_MAX_TRIED, places)]
 
 
 def holding_gang(
-    tables: SchedulingTables, queue: Name, gangs: list[SchedulingClass], backlog: Backlog
+    tables: SchedulingTables, queue: Name, gangs: list[SchedulingClass]
 ) -> SchedulingClass | None:
     """Return the gang that holds slots back, of the open ones: the first for which the workers that
     there are have enough slots. None without any."""
     for one in gangs:
-        if _fits(tables, queue, one, backlog.takeable_in(one)):
+        if _fits(tables, queue, one, _size(one)):
             return one
     return None
 
@@ -70,35 +68,49 @@ def gang_before(
     level: int,
 ) -> SchedulingClass | None:
     """Return the gang that holds slots back from a task at this place, if any."""
-    gang = holding_gang(tables, queue, open_gangs(tables, queue, backlog, at, level), backlog)
+    gang = holding_gang(tables, queue, open_gangs(tables, queue, backlog, at, level))
     gang_at = None if gang is None else backlog.next_in(gang)
     return gang if gang_at is not None and place is not None and gang_at < place else None
 
 
-def _has_changing_limit(tables: SchedulingTables, namespace: str, one: SchedulingClass) -> bool:
-    """Until a change has reached a key, its gates have the old room, except on a restored node."""
-    demands = one.key[1]
-    limits = () if demands is None else demands.limits
-    return any((namespace, name) in tables.rekeyings for name, _ in limits)
-
-
 def _may_begin(
-    tables: SchedulingTables, queue: Name, backlog: Backlog, one: SchedulingClass, at: Moment
+    tables: SchedulingTables, queue: Name, one: SchedulingClass, at: Moment, level: int
 ) -> bool:
     demands = one.key[1]
-    if demands is None or not backlog.may_run_together(one):
+    if demands is None or _narrow_gate(tables, one, asks_limits=level >= REKEYING_LEVEL):
         return False
-    room = limits_room(tables, queue[0], demands, at, together=True)
-    return room >= backlog.takeable_in(one)
+    return limits_room(tables, queue[0], demands, at, together=True) >= _size(one)
+
+
+def _size(one: SchedulingClass) -> int:
+    return sum([len(lane.ranks) for lane in one.lanes.values()])
+
+
+def _narrow_gate(
+    tables: SchedulingTables, one: SchedulingClass, *, asks_limits: bool = True
+) -> Gate | None:
+    """Return a gate that has no room for all tasks of a gang at once, if there is one. Until the
+    change of a limit has reached a gate, it has the old room, except on a restored node."""
+    wanted: dict[Gate, int] = {}
+    for lane in one.lanes.values():
+        for gate in lane.gates:
+            wanted[gate] = wanted.get(gate, 0) + len(lane.ranks)
+    for gate, count in wanted.items():
+        name, room = gate.key.name, gate.room
+        if asks_limits and not isinstance(name, str):
+            room = room_of(tables, name, gate.amount)
+        if count > room:
+            return gate
+    return None
 
 
 def gang_blockers(
-    tables: SchedulingTables, queue: Name, backlog: Backlog, one: SchedulingClass, at: Moment
+    tables: SchedulingTables, queue: Name, one: SchedulingClass, at: Moment
 ) -> list[Blocker]:
     """Return why a gang does not begin although a single task like its own could."""
-    size = sum([len(lane.ranks) for lane in one.lanes.values()])
+    size = _size(one)
     room = total_room(tables, queue, one.key, size)
-    narrow = _narrow(tables, queue, backlog, one, size, at)
+    narrow = _narrow(tables, queue, one, size, at)
     found = [] if narrow is None else [too_narrow_for_gang(*narrow, size)]
     if room < size or not found:
         found.append(held_by_gang(queue[1], size, room))
@@ -106,12 +118,7 @@ def gang_blockers(
 
 
 def _narrow(
-    tables: SchedulingTables,
-    queue: Name,
-    backlog: Backlog,
-    one: SchedulingClass,
-    size: int,
-    at: Moment,
+    tables: SchedulingTables, queue: Name, one: SchedulingClass, size: int, at: Moment
 ) -> tuple[str, str] | None:
     """The kind and name of a limit or concurrency key that has no room for all tasks of a gang."""
     demands = one.key[1]
@@ -119,7 +126,7 @@ def _narrow(
         alone = Demands(limits=(limit,))
         if limits_room(tables, queue[0], alone, at, together=True) < size:
             return LIMIT, limit[0]
-    gate = backlog.narrow_gate(one)
+    gate = _narrow_gate(tables, one)
     if gate is None:
         return None
     name = gate.key.name

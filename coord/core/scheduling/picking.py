@@ -79,7 +79,7 @@ class Picker:
         self._looks_left = _MAX_LOOKS
         if backlog.gangs:
             gangs = open_gangs(tables, queue, backlog, self._at, ctx.level)
-            gang = holding_gang(tables, queue, gangs, backlog)
+            gang = holding_gang(tables, queue, gangs)
             if gang is not None and is_held_back(tables, session_id, gang):
                 self._gang = gang
 

@@ -77,7 +77,7 @@ class TaskSupply:
     def _find_gangs(self, state: State, queue: Queue, at: Moment) -> tuple[Gang, ...]:
         tables, found = _tables(state), []
         gangs = open_gangs(tables, queue.name, queue.ready, at, state.level)
-        holding = holding_gang(tables, queue.name, gangs, queue.ready)
+        holding = holding_gang(tables, queue.name, gangs)
         if holding is not None:
             self._gangs[queue.name] = holding
         for one in gangs:

@@ -111,7 +111,7 @@ def test_a_limit_loses_its_label():
         (1, DeleteLimit("model"), 2),
     ],
 )
-def test_a_gang_waits_until_the_change_of_a_limit_has_reached_all_keys(slots, change, begun):
+def test_a_gang_sees_the_change_of_a_limit_before_it_has_reached_its_key(slots, change, begun):
     nodes = Nodes()
     worker = nodes.do(OpenSession(600_000, b"w", "worker", "w", {}, ("q",), 4)).session_id
     claim = WaitingClaim(RequestId(worker, 0, 0), ClaimTasks(("q",), 4, 60_000))
@@ -122,9 +122,22 @@ def test_a_gang_waits_until_the_change_of_a_limit_has_reached_all_keys(slots, ch
     nodes.do(change)
 
     nodes.add_restored_node()
-    assert not nodes.do(MatchTasks("q", (claim,))).replies[0].tasks
-    nodes.finish_rekeying()
     assert len(nodes.do(MatchTasks("q", (claim,))).replies[0].tasks) == begun
+    nodes.finish_rekeying()
+
+
+def test_a_gang_keeps_its_reserved_slots_while_a_limit_is_being_changed():
+    nodes = Nodes()
+    worker = nodes.do(OpenSession(600_000, b"w", "worker", "w", {}, ("q",), 4)).session_id
+    nodes.do(SetLimit("model", slots=100, by="tenant"))
+    nodes.finish_rekeying()
+    nodes.do(limited("other", "a", 300))
+    nodes.do(limited("q", "b", 4, gang=True))
+    nodes.submit()
+    nodes.do(SetLimit("model", slots=101, by="tenant"))
+
+    assert not nodes.do(ClaimTasks(("q",), 1, 60_000), worker).tasks
+    nodes.finish_rekeying()
 
 
 @pytest.mark.parametrize(("before", "after", "begun"), [(1, 2, 2), (2, 1, 0)])
