@@ -103,8 +103,8 @@ new level. The level never goes down.
               a task with needs that enters an empty queue always opens its tenant's account;
               affinity forgets a worker's offer as soon as it is removed;
               a limit that loses its label has no version;
-              gangs wait while a limit with keys is being changed;
-              workflows react to chores in the same entry, and a map records that it has lost tasks;
+              gangs see the change of a limit with keys immediately;
+              workflows react to background jobs in the same entry; a map records its lost tasks;
               an erasure aborts retried handlers, and does not wait for an emptied journal;
               a purge releases child workflows in the order of their nodes
 

@@ -109,7 +109,7 @@ def stop_run(ctx: Context, tables: ErasureTables, serial: int, *, abort: bool) -
     elif run.state is WorkflowState.CANCELLING and run.revoked_ms:
         revoke(ctx, flows, flows.workflows.edit(serial))
         arm(ctx, run)
-    elif abort:
+    elif abort and (ctx.level < EXACT_RESTORE_LEVEL or _is_running(tables, serial)):
         _abort_cleanup(ctx, tables, run)
     follow(ctx, flows)
     return not _is_running(tables, serial)

@@ -70,6 +70,22 @@ def test_a_map_over_deleted_results_fails():
     assert nodes.workflow.state is WorkflowState.FAILED
 
 
+def test_an_item_without_a_task_is_not_taken_for_a_deleted_result():
+    nodes = Nodes()
+    tolerant = ["a/<plan/map=plan:10:1000/queue=a", "b/<a/map=a.:1:1000/queue=b"]
+    nodes.start("plan", *tolerant, "c/<b/map=b./queue=c")
+    nodes.complete("q", items=3)
+    first, *others = nodes.claim("a")
+    nodes.fail([first])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others]))
+    nodes.delete("b")  # this cancels the task of the second item
+
+    nodes.add_restored_node()
+    nodes.complete("b")
+    nodes.complete("c")
+    assert nodes.workflow.state is WorkflowState.COMPLETED
+
+
 def test_a_deleted_map_does_not_count_as_undone_although_its_items_are_gone_too():
     nodes = Nodes()
     nodes.start("plan", "a/<plan/map=plan/queue=m", "b/<a/map=a./queue=m/undo=u", "last/<b")

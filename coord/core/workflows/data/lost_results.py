@@ -69,5 +69,7 @@ def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE or node.results is not None:
         return False
+    if node.lost and not node.lost_results:
+        return False
     units = (0, len(node.tasks) - 1) if node.tasks else (0,)
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)

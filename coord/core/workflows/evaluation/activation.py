@@ -296,7 +296,8 @@ def _begin_map(
 ) -> None:
     spec = tables.graph(workflow).nodes[place]
     assert spec.map is not None
-    node.total, node.tasks, node.lost = item_counts(tables, workflow, place)[0], [], False
+    node.total, node.tasks = item_counts(tables, workflow, place)[0], []
+    node.lost = node.lost_results = False
     if not node.total:
         node.facts = map_facts(node)
         end_node(ctx, tables, workflow, place, NodeState.DONE)

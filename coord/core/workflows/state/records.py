@@ -328,6 +328,7 @@ class FlowNode:
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
     lost: bool = False  # of a map: some of its tasks were deleted; from level 10 on
+    lost_results: bool = False  # and some of those had completed
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
