@@ -84,6 +84,7 @@ class Process:
     def __init__(self, recorder: Recorder, workload: str, timeout_ms: int) -> None:
         self._recorder, self._workload = recorder, workload
         self._limit_s = timeout_ms / 1_000 + HANG_GRACE_S
+        self._deadline: asyncio.Timeout | None = None  # of the latest call
         self.number = recorder.new_process()
 
     async def call(
@@ -108,7 +109,7 @@ class Process:
         started_ns = recorder.now_ns()
         recorder.record(number, "invoke", f, key, value, self._workload)
         try:
-            async with asyncio.timeout(self._limit_s + allowance_s):
+            async with asyncio.timeout(self._limit_s + allowance_s) as self._deadline:
                 result = await action()
         except RefusedError as error:
             self._end("fail", f, key, value, str(error))
@@ -125,6 +126,11 @@ class Process:
             self._end("ok", f, key, shown(result))
             return result
         return None
+
+    def restart_deadline(self) -> None:
+        """Call this between two requests of one call, because each has a timeout of its own."""
+        assert self._deadline is not None
+        self._deadline.reschedule(asyncio.get_running_loop().time() + self._limit_s)
 
     def _end(self, kind: EventType, f: str, key: str | None, value: Any, error: str = "") -> None:
         self._recorder.record(self.number, kind, f, key, value, self._workload, error)

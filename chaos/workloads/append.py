@@ -10,6 +10,7 @@ from __future__ import annotations
 import itertools
 import json
 import random
+from functools import partial
 from typing import Any, ClassVar
 
 from chaos.histories.recorder import Process, RefusedError
@@ -69,11 +70,10 @@ class AppendWorkload(Workload):
 
     async def _transact(self, steps: Steps, client: StoreClient, process: Process) -> None:
         reads_only = all(f == "r" for f, _, _ in steps)
-        await process.call(
-            "txn", None, steps, lambda: self._carry_out(steps, client), read_only=reads_only
-        )
+        action = partial(self._carry_out, steps, client, process)
+        await process.call("txn", None, steps, action, read_only=reads_only)
 
-    async def _carry_out(self, steps: Steps, client: StoreClient) -> Steps:
+    async def _carry_out(self, steps: Steps, client: StoreClient, process: Process) -> Steps:
         prefix = f"{self.options.prefix}append/{steps[0][1].partition('.')[0]}."
         found = await _found(client, prefix)
         lists = {key: json.loads(pair.value) for key, pair in found.items()}
@@ -88,6 +88,7 @@ class AppendWorkload(Workload):
         changed = {prefix + name.partition(".")[2] for f, name, _ in steps if f == "append"}
         if changed:
             touched = {prefix + name.partition(".")[2] for _, name, _ in steps}
+            process.restart_deadline()
             await _write(client, found, {key: lists[key] for key in sorted(changed)}, touched)
         return done
 

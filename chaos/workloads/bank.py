@@ -70,6 +70,7 @@ class BankWorkload(Workload):
             if left < 0:
                 raise RefusedError("not enough money")
             more = int(accounts[target].value) + amount
+            process.restart_deadline()
             result = await client.kv.txn(
                 [
                     Compare.mod_revision(self._key(name), "=", accounts[name].mod_revision)

@@ -11,7 +11,11 @@ import pytest
 from chaos.histories import recorder as recording
 from chaos.histories.history import parse_event
 from chaos.histories.recorder import Process, Recorder, RefusedError
+from chaos.stores.memory import MemoryKv, MemoryStore
+from chaos.workloads import WORKLOADS
+from chaos.workloads.base import Surroundings, WorkloadOptions
 from coord.client import DeadlineError, NoLeaderError
+from tests.support.virtual_time import on_virtual_time
 
 
 async def answers(value: Any) -> Any:
@@ -63,6 +67,33 @@ async def test_a_call_that_hangs_is_noted(monkeypatch: pytest.MonkeyPatch) -> No
     await process.call("f", "k", 1, lambda: asyncio.sleep(60))
     assert outcomes(recorder) == [(0, "info")]
     assert [(hung.f, hung.key) for hung in recorder.hung] == [("f", "k")]
+
+
+@on_virtual_time
+@pytest.mark.parametrize("name", ["append", "bank"])
+@pytest.mark.parametrize(
+    ("read_s", "write_s", "is_hung"), [(3.9, 3.9, False), (0, 7.1, True), (7.1, 0, True)]
+)
+async def test_each_request_of_a_transaction_has_its_own_deadline(
+    monkeypatch, name, read_s, write_s, is_hung
+):
+    def delay(method, seconds):
+        original = getattr(MemoryKv, method)
+
+        async def delayed(*arguments):
+            await asyncio.sleep(seconds)
+            return await original(*arguments)
+
+        monkeypatch.setattr(MemoryKv, method, delayed)
+
+    workload = WORKLOADS[name](WorkloadOptions(clients=1, timeout_ms=4_000), 0)
+    around = Surroundings(MemoryStore().connect, Recorder(), asyncio.Event())
+    await workload.prepare(around)
+    delay("get_prefix", read_s)
+    delay("txn", write_s)
+    asyncio.get_running_loop().call_later(100, around.stopping.set)
+    await workload.run(around)
+    assert any(call.f in {"txn", "transfer"} for call in around.recorder.hung) is is_hung
 
 
 async def test_a_cancelled_call_is_unknown() -> None:
