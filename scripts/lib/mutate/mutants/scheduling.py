@@ -104,7 +104,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "gang-begins-although-its-tasks-share-a-key",
-        "coord/core/scheduling/backlog.py",
+        "coord/core/scheduling/gangs.py",
         "wanted[gate] = wanted.get(gate, 0) + len(lane.ranks)",
         "wanted[gate] = len(lane.ranks)",
         "tests/unit/core/test_limit_keys.py",
