@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 from chaos.cli import app
 from chaos.commands.matrix import cells_of
 from chaos.nemeses import NEMESES
-from chaos.run.matrix import Cell
+from chaos.run.matrix import Cell, order
 from chaos.testbed.agents import QUEUE
 from chaos.testbed.netns import NamespaceNetwork
 from tests.support.chaos_clusters import node_processes
@@ -219,7 +219,7 @@ def test_no_workflow_is_lost_doubled_or_stuck(
     assert run.nothing_is_left()
 
 
-CELLS = cells_of("3,5", "all", "all,kill+partition,partition+pause", "proxy", 30.0)
+CELLS = order(cells_of("3,5", "all", "all,kill+partition,partition+pause", "proxy", 30.0), seed=0)
 
 
 @pytest.mark.long
