@@ -15,6 +15,7 @@ from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.declared.records import TaskType
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import TaskSpec
+from coord.core.workflows.data.lost_results import is_task_deleted
 from coord.core.workflows.definitions.model import NO_CLEANUP, Cleanup, Definition
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
@@ -86,6 +87,19 @@ def test_an_item_without_a_task_is_not_taken_for_a_deleted_result():
     assert nodes.workflow.state is WorkflowState.COMPLETED
 
 
+def test_a_map_fails_if_the_first_item_of_its_source_was_deleted_while_it_ran():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan:1:1000/queue=a", "b/<a/map=a./queue=b")
+    nodes.complete("q", items=3)
+    nodes.claim("a")
+    nodes.delete("a")
+
+    nodes.add_restored_node()
+    for _ in range(2):
+        nodes.complete("a")
+    assert nodes.workflow.state is WorkflowState.FAILED
+
+
 def test_a_deleted_map_does_not_count_as_undone_although_its_items_are_gone_too():
     nodes = Nodes()
     nodes.start("plan", "a/<plan/map=plan/queue=m", "b/<a/map=a./queue=m/undo=u", "last/<b")
@@ -98,6 +112,25 @@ def test_a_deleted_map_does_not_count_as_undone_although_its_items_are_gone_too(
     nodes.fail(nodes.claim("q"))
     state = nodes.machines[-1].state
     assert "COMPENSATION_FAILED" in [one.state.name for one in flow_tables(state).nodes.values()]
+
+
+def test_a_map_tells_its_deleted_task_from_items_that_never_had_one():
+    nodes = Nodes()
+    tolerant = ["a/<plan/map=plan:20:1000/queue=a", "b/<a/map=a.:1:1000/queue=b"]
+    nodes.start("plan", *tolerant, "last/<b")
+    nodes.complete("q", items=11)
+    first, *others = nodes.claim("a")
+    nodes.fail([first, *others[:8]])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others[8:]]))
+    nodes.delete("b")  # this cancels the task of the tenth item
+
+    nodes.add_restored_node()
+    nodes.complete("b")
+    for machine in nodes.machines:
+        tables = flow_tables(machine.state)
+        (workflow,) = tables.workflows.values()
+        place = tables.graph(workflow).places["b"]
+        assert [unit for unit in range(11) if is_task_deleted(tables, workflow, place, unit)] == [9]
 
 
 def test_a_workflow_reacts_to_a_chore_in_an_entry_without_requests():

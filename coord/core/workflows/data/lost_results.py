@@ -41,13 +41,12 @@ def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int
 
 
 def is_task_deleted(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
-    """Return whether one task of a node was deleted with its queue. In a map that has lost tasks,
-    an item that never had one counts too, because a restored node cannot tell them apart."""
+    """Return whether one task of a node was deleted with its queue."""
     node = tables.nodes[workflow.serial, place]
     if node.results is not None or isinstance(tables.graph(workflow).nodes[place].does, Child):
         return False
     serial = node.tasks[unit] if node.tasks else node.task
-    return (serial > 0 or node.lost) and serial not in tables.tasks.tasks
+    return (serial > 0 or node.has_lost(unit)) and serial not in tables.tasks.tasks
 
 
 def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int) -> bool:
@@ -68,8 +67,6 @@ def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE or node.results is not None:
-        return False
-    if node.lost and not node.lost_results:
         return False
     units = (0, len(node.tasks) - 1) if node.tasks else (0,)
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)

@@ -112,9 +112,8 @@ class Hooks:
         serial, place, unit = task.flow
         if unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL and self._workflow_of(task).retention_ms:
             node = self._tables.nodes.get((serial, place))
-            if node is not None and node.tasks is not None and not node.lost_results:
-                node = self._tables.nodes.edit((serial, place))
-                node.lost, node.lost_results = True, task.state is TaskState.COMPLETED
+            if node is not None and node.tasks is not None:
+                self._tables.nodes.edit((serial, place)).mark_lost(unit)
 
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be put back: only a node that asks for a

@@ -327,14 +327,24 @@ class FlowNode:
     call: int = 0  # a hash of what it does and its input, if a task has added it; from level 7 on
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
-    lost: bool = False  # of a map: some of its tasks were deleted; from level 10 on
-    lost_results: bool = False  # and some of those had completed
+    lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
     def is_to_redo(self, unit: int) -> bool:
         """Return whether a resumed map has yet to reach one of its tasks."""
         return self.tasks is not None and unit >= len(self.tasks) - self.redo
+
+    def has_lost(self, unit: int) -> bool:
+        """Return whether a map has recorded the deletion of one of its tasks."""
+        byte, bit = divmod(unit, 8)
+        return byte < len(self.lost) and bool(self.lost[byte] >> bit & 1)
+
+    def mark_lost(self, unit: int) -> None:
+        byte, bit = divmod(unit, 8)
+        bitmap = bytearray(self.lost.ljust(byte + 1, b"\0"))
+        bitmap[byte] |= 1 << bit
+        self.lost = bytes(bitmap)
 
 
 class Added(NamedTuple):
