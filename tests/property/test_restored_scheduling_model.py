@@ -130,6 +130,6 @@ def test_a_restored_machine_continues_like_the_live_one() -> None:
 @pytest.mark.parametrize("module", [commands, gangs], ids=["limit version", "gang"])
 def test_the_seeds_catch_a_planted_bug(monkeypatch, module) -> None:
     """Without the rules of this level, a restore during the change of a limit diverges."""
-    monkeypatch.setattr(module, "REKEYING_LEVEL", 99)
+    monkeypatch.setattr(module, "EXACT_RESTORE_LEVEL", 99)
     with pytest.raises(DivergenceError):
         list(map(run, SEEDS))

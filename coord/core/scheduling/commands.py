@@ -21,6 +21,7 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_not_found, session_required
@@ -40,7 +41,6 @@ from coord.core.scheduling.limits import limits, rates
 from coord.core.scheduling.limits.breakers import Breaker
 from coord.core.scheduling.limits.budgets import LimitBudget
 from coord.core.scheduling.limits.keys import (
-    REKEYING_LEVEL,
     begin_rekeying,
     look,
     pause_key,
@@ -202,7 +202,7 @@ def _set_keyed(ctx: Context, tables: SchedulingTables, limit: Limit, wanted: Lim
     if limit.by and limit.by != before:
         tables.limit_keyed(ctx, (limit.name[0], limit.by))
     limit.version = ctx.revision + 1  # which the change is about to take
-    if not limit.by and ctx.level >= REKEYING_LEVEL:
+    if not limit.by and ctx.level >= EXACT_RESTORE_LEVEL:
         limit.version = 0  # its row stores none
     limit.rate = limit.budget = limit.breaker = None
     limits.adopt(limit, wanted, ctx.now_ms)
@@ -439,9 +439,6 @@ DRAIN_WORKER: Final = CommandSpec(
 )
 
 
-_FRESH_WORKERS_LEVEL: Final = 10  # from which on a removed worker always invalidates the caches
-
-
 def _remove_worker(
     ctx: Context, tables: SchedulingTables, session_id: int, why: SessionEnd
 ) -> None:
@@ -451,7 +448,7 @@ def _remove_worker(
     tables.workers_size -= worker_size(worker)
     tables.versions.count(session.namespace, worker.version, workers=-1)
     tables.versions.elect(ctx, (session.namespace, worker.version))
-    if worker.code or ctx.level >= _FRESH_WORKERS_LEVEL:  # the session may outlast this batch
+    if worker.code or ctx.level >= EXACT_RESTORE_LEVEL:  # the session may outlast this batch
         tables.sessions.workers_version += 1
     if worker.code:  # other workers may try the payloads that it has rejected
         for queue in session.queues:

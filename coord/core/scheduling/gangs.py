@@ -14,6 +14,7 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final
 
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.names import Name
 from coord.core.scheduling.admission import limits_room
 from coord.core.scheduling.backlog import Backlog
@@ -25,7 +26,7 @@ from coord.core.scheduling.blockers import (
     too_narrow_for_gang,
 )
 from coord.core.scheduling.lanes import ClassKey, Gate, Place, SchedulingClass
-from coord.core.scheduling.limits.keys import REKEYING_LEVEL, room_of
+from coord.core.scheduling.limits.keys import room_of
 from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.placement import could_take
@@ -77,7 +78,7 @@ def _may_begin(
     tables: SchedulingTables, queue: Name, one: SchedulingClass, at: Moment, level: int
 ) -> bool:
     demands = one.key[1]
-    if demands is None or _narrow_gate(tables, one, asks_limits=level >= REKEYING_LEVEL):
+    if demands is None or _narrow_gate(tables, one, asks_limits=level >= EXACT_RESTORE_LEVEL):
         return False
     return limits_room(tables, queue[0], demands, at, together=True) >= _size(one)
 

@@ -13,6 +13,7 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.request import Labels
 from coord.core.scheduling.lanes import Gate, Key
@@ -44,7 +45,6 @@ REKEYING: Final = "rekeying"
 knows what is in use of a key."""
 
 OVERRIDES_LEVEL: Final = 9
-REKEYING_LEVEL: Final = 10  # from which a restore during a change of a limit alters no result
 
 _REFRESHED_FIRST: Final = 32
 _RECHECK_MS: Final = 60_000  # a key is not notified when its waiting tasks are cancelled
@@ -389,7 +389,7 @@ def look_for(ctx: Context, tables: SchedulingTables, gates: tuple[Gate, ...]) ->
             if _is_too_small(ctx, tables, gate.key) or _pause_above(tables, name) > ctx.now_ms:
                 _open(ctx, tables, name)
                 look(ctx, tables, name)
-            elif name[0] in tables.rekeyings and ctx.level >= REKEYING_LEVEL:
+            elif name[0] in tables.rekeyings and ctx.level >= EXACT_RESTORE_LEVEL:
                 _tell(ctx, tables, gate.key)  # the older task that the change would visit may leave
         elif not gate.room and (key.seen_ms < ctx.now_ms or not gate.lanes):
             look(ctx, tables, key.name)
