@@ -24,6 +24,7 @@ from typing import Final
 from coord.client.transport.preconditions import Unchanged
 
 _ECHO_TIMEOUT_S: Final = 5.0
+_NO_SIGPIPE: Final = getattr(socket, "MSG_NOSIGNAL", 0)  # a program may not ignore that signal
 _PROGRAM: Final = """# agentnode signal sentinel
 import _signal, os, sys
 outer, inner, group = map(int, sys.argv[1:])
@@ -54,19 +55,20 @@ class _Sentinel:
         self._poll = select.poll()
         self._poll.register(link, select.POLLIN)
 
-    def wait_until_ready(self) -> None:
-        """Return when the sentinel has started or failed. One that is too slow stays usable."""
-        self._poll.poll(_ECHO_TIMEOUT_S * 1_000)
+    def wait_until_ready(self) -> bool:
+        """Wait until the sentinel has started or failed. Return False if it is too slow; it then
+        takes up its work later."""
+        return bool(self._poll.poll(_ECHO_TIMEOUT_S * 1_000))
 
     def was_signalled(self, *, ask: bool) -> bool:
-        """Return whether the sentinel has died or, with `ask`, is about to. One that could not
-        start knows nothing."""
-        if self._has_failed or not (ask or self._poll.poll(0)):
+        """Return whether the sentinel has died or, with `ask`, is about to. One that has not
+        started knows nothing."""
+        if self._has_failed or not ((ask and self._is_ready) or self._poll.poll(0)):
             return False
         try:
             if not self._is_ready:
                 self._is_ready = bool(self.link.recv(1))
-            self.link.sendall(b".")
+            self.link.sendall(b".", _NO_SIGPIPE)
             if self.link.recv(1):
                 return False
         except OSError:
@@ -100,7 +102,8 @@ class _Sentinels:
                     pass_fds=fds,
                     process_group=0,
                 )
-        self._inner.wait_until_ready()  # or it would miss a signal to the worker's group
+        if self._inner.wait_until_ready():  # or it would miss a signal to the worker's group
+            self._outer.wait_until_ready()
         self._reaped = _usage_of_reaped_children()
 
     def stop(self) -> None:

@@ -234,24 +234,43 @@ with sentinels.sentinels():
 """
 
 
-def test_a_signal_right_after_the_start_is_noticed():
-    command = [sys.executable, "-c", SIGNALLED_AT_ONCE]
+ASKED_WHILE_STARTING = """
+import os, signal, subprocess
+from agentnode.runners import sentinels
+
+sentinels._PROGRAM = "import time; time.sleep(0.5)\\n" + sentinels._PROGRAM
+signal.signal(signal.SIGTERM, lambda *_: None)
+sentinels._ECHO_TIMEOUT_S = 0.1
+with sentinels.sentinels(), subprocess.Popen(["cat"], stdin=subprocess.PIPE):
+    unsignalled = sentinels.watch()
+    sentinels._ECHO_TIMEOUT_S = 30
+    sentinels._sentinels._inner.wait_until_ready()
+    os.killpg(0, signal.SIGTERM)
+    print(unsignalled.is_broken())
+"""
+
+
+@pytest.mark.parametrize("program", [SIGNALLED_AT_ONCE, ASKED_WHILE_STARTING], ids=["slow", "late"])
+def test_a_signal_right_after_the_start_is_noticed(program):
+    command = [sys.executable, "-c", program]
     assert subprocess.check_output(command, start_new_session=True, text=True) == "True\n"
 
 
 WITHOUT_SENTINELS = """
-import signal, sys
+import shutil, signal, sys
 from agentnode.runners import sentinels
 
-sys.frozen = True
+{}
 signal.signal(signal.SIGPIPE, signal.SIG_DFL)
 with sentinels.sentinels():
     print(sentinels.watch().is_broken())
 """
 
 
-def test_a_frozen_application_starts_with_the_default_action_for_sigpipe():
-    assert subprocess.check_output([sys.executable, "-c", WITHOUT_SENTINELS]) == b"False\n"
+@pytest.mark.parametrize("cause", ["sys.frozen = True", "sys.executable = shutil.which('false')"])
+def test_a_missing_sentinel_raises_no_sigpipe(cause):
+    command = [sys.executable, "-c", WITHOUT_SENTINELS.format(cause)]
+    assert subprocess.check_output(command) == b"False\n"
 
 
 @pytest.mark.parametrize(("host", "types"), [("run", ["apart", "value"]), ("exec", [""])])
