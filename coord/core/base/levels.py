@@ -104,7 +104,8 @@ new level. The level never goes down.
               affinity forgets a worker's offer as soon as it is removed;
               a limit that loses its label has no version;
               gangs see the change of a limit with keys immediately;
-              workflows react to background jobs in the same entry; a map records its lost tasks;
+              workflows react to background jobs in the same entry; a map records its lost tasks,
+              and fails at an item that was deleted with its queue;
               an erasure aborts retried handlers, and does not wait for an emptied journal;
               a purge releases child workflows in the order of their nodes
 

@@ -18,6 +18,7 @@ from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.lost_results import is_task_deleted
 from coord.core.workflows.definitions.model import NO_CLEANUP, Cleanup, Definition
 from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import flow_tables
@@ -71,20 +72,53 @@ def test_a_map_over_deleted_results_fails():
     assert nodes.workflow.state is WorkflowState.FAILED
 
 
-def test_an_item_without_a_task_is_not_taken_for_a_deleted_result():
+@pytest.mark.parametrize("deleted", ["b", "other"])
+def test_items_without_tasks_neither_hide_deleted_results_nor_count_as_such(deleted):
     nodes = Nodes()
-    tolerant = ["a/<plan/map=plan:10:1000/queue=a", "b/<a/map=a.:1:1000/queue=b"]
-    nodes.start("plan", *tolerant, "c/<b/map=b./queue=c")
-    nodes.complete("q", items=3)
-    first, *others = nodes.claim("a")
-    nodes.fail([first])
-    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others]))
-    nodes.delete("b")  # this cancels the task of the second item
+    maps = ["a/<plan/map=plan:10:1000/queue=a", "b/<a/map=a./queue=b"]
+    nodes.start("plan", "other/queue=other", *maps, "gate/<b", "c/<gate+b/map=b./queue=c")
+    nodes.complete("other")
+    nodes.complete("q", items=5)
+    first, *middle, last = nodes.claim("a")
+    nodes.fail([first, last])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in middle]))
+    nodes.complete("b")
+    nodes.delete(deleted)
 
     nodes.add_restored_node()
-    nodes.complete("b")
-    nodes.complete("c")
-    assert nodes.workflow.state is WorkflowState.COMPLETED
+    nodes.complete("q")
+    outcome = nodes.workflow.state.name, len(nodes.claim("c"))
+    assert outcome == (("FAILED", 0) if deleted == "b" else ("RUNNING", 3))
+
+
+@pytest.mark.parametrize(("level", "ending"), [(9, "COMPLETED"), (10, "FAILED")])
+@pytest.mark.parametrize("reader", ["map=a.:1", "map=a*:1"], ids=["results", "flattened"])
+def test_a_map_over_deleted_results_of_added_nodes_fails(level, ending, reader):
+    nodes = Nodes(level)
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "gate/<a", f"b/<gate+a/{reader}/queue=b")
+    nodes.complete("q", items=2)
+    adds = Commit(children=(node_of("added/queue=added"),))
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1", None, adds) for task in nodes.claim("a")]))
+    nodes.complete("added")
+    nodes.delete("added")
+
+    nodes.add_restored_node()
+    nodes.complete("q")
+    assert nodes.workflow.state.name == ending
+
+
+def test_a_redrive_does_not_take_a_deleted_task_for_an_item_that_needed_none():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=m", "b/<a/map=a./queue=m")
+    nodes.complete("q", items=1)
+    nodes.complete("m")
+    nodes.fail(nodes.claim("m"))
+    nodes.delete("m")
+
+    nodes.add_restored_node()
+    nodes.do(RedriveWorkflow("w"), nodes.first)
+    nodes.finish_chores()
+    assert nodes.workflow.state is WorkflowState.FAILED
 
 
 def test_a_map_fails_if_the_first_item_of_its_source_was_deleted_while_it_ran():

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.workflows.data.results import source_of, without_result
-from coord.core.workflows.definitions.model import ArgumentKind, Child
+from coord.core.workflows.data.results import has_list, lists_in_results, source_of, without_result
+from coord.core.workflows.definitions.graph import NO_NODE
+from coord.core.workflows.definitions.model import ArgumentKind, Child, MapList
 from coord.core.workflows.state.records import NodeState, Workflow
 from coord.core.workflows.state.tables import FlowTables
 
@@ -62,11 +63,43 @@ def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int)
 
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
-    """Return whether a node's results were deleted with their queue. A map's tasks share a queue,
-    so its first and last ones stand for all."""
+    """Return whether a node's results were deleted with their queue. Below level 10, a map
+    does not record that. Its tasks share a queue, so the first and last ones stand for all."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE or node.results is not None:
         return False
+    if node.lost:
+        return True
     units = (0, len(node.tasks) - 1) if node.tasks else (0,)
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)
+
+
+def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
+    """Return whether one result of a map was deleted: with its task, or with that of a node that
+    the task has added."""
+    place = source_of(tables, workflow, place)
+    node = tables.nodes.get((workflow.serial, place))
+    if node is None or node.results is not None:
+        return False
+    if node.has_lost(unit):
+        return True
+    tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
+    if tail == NO_NODE or has_list(tables, workflow, tail):
+        return False
+    return is_lost(tables, workflow, tail)
+
+
+def lost_list(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> MapList | None:
+    """Return a list from which an item for one task of a map was deleted. A map does not copy the
+    results that it works on, so that can happen until the task is claimed for the last time."""
+    graph = tables.graph(workflow)
+    over = graph.nodes[place].map
+    if over is None or unit < 0:
+        return None
+    batch = over.batch or 1
+    for source in lists_in_results(tables, workflow, place):
+        for index in range(unit * batch, (unit + 1) * batch):
+            if is_unit_lost(tables, workflow, graph.places[source.of], index):
+                return source
+    return None

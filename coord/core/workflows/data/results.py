@@ -218,6 +218,16 @@ def rows_between(
     return [row if len(row) == len(columns) else None for row in rows]
 
 
+def lists_in_results(tables: FlowTables, workflow: Workflow, place: int) -> list[MapList]:
+    """Return the lists of a map whose items are the results of another node, not copies."""
+    places = tables.graph(workflow).places
+    return [
+        source
+        for source, items in _lists(tables, workflow, place)
+        if items is None and _committed(tables, workflow, places[source.of], source) is None
+    ]
+
+
 def _lists(
     tables: FlowTables, workflow: Workflow, place: int
 ) -> list[tuple[MapList, tuple[CommittedItem, ...] | None]]:

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
@@ -17,6 +18,7 @@ from coord.core.workflows.data.declared import (
     declared_task,
     read_by_declaration,
 )
+from coord.core.workflows.data.lost_results import lost_list
 from coord.core.workflows.data.reading import are_at_hand, wait_for_values
 from coord.core.workflows.data.results import ItemRow, item_counts, rows_between
 from coord.core.workflows.definitions.graph import NO_NODE, is_partial, needed_of
@@ -24,7 +26,7 @@ from coord.core.workflows.definitions.model import SLEEP, Approval, Child, Node,
 from coord.core.workflows.errors import reason_of
 from coord.core.workflows.evaluation.children import read_by_start, start_child
 from coord.core.workflows.evaluation.commits import drop_items
-from coord.core.workflows.evaluation.map_lists import must_gather
+from coord.core.workflows.evaluation.map_lists import deletion_of, must_gather
 from coord.core.workflows.evaluation.node_tasks import (
     make_task,
     needs_of_item,
@@ -332,8 +334,12 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
             return steps + 1
         unit, end = len(node.tasks), min(node.next + batch, node.total)
         items = rows_between(tables, workflow, place, node.next, end)
-        refused = _begin_unit(ctx, tables, workflow, place, node, unit, items)
         steps += 1
+        may_be_lost = None in items and ctx.level >= EXACT_RESTORE_LEVEL
+        if may_be_lost and (source := lost_list(tables, workflow, place, unit)):
+            decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))
+            break
+        refused = _begin_unit(ctx, tables, workflow, place, node, unit, items)
         if refused is not None:
             decide(tables, workflow, place, node, NodeState.FAILED, reason_of(refused))
     if node.state is NodeState.OPEN and (node.goal or (node.next == node.total and not node.redo)):

@@ -12,10 +12,11 @@ from typing import Final
 
 from coord.common.pointers import MARK
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
-from coord.core.workflows.data.lost_results import LOST_RESULTS_LEVEL, is_lost
+from coord.core.workflows.data.lost_results import LOST_RESULTS_LEVEL, is_lost, is_unit_lost
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     GATHERED,
@@ -55,7 +56,7 @@ _READ_AHEAD: Final = 32  # results of a flattened map
 class _UnusableError(Exception):
     """A list that the map cannot work on."""
 
-    def __init__(self, why: Why, detail: str) -> None:
+    def __init__(self, why: int, detail: str) -> None:
         super().__init__(detail)
         self.reason: Reason = (int(why), detail)
 
@@ -92,6 +93,11 @@ def _was_deleted(ctx: Context, tables: FlowTables, workflow: Workflow, source: M
             if (workflow.serial, owner) in tables.items:
                 return False
     return is_lost(tables, workflow, place)
+
+
+def deletion_of(source: MapList) -> Reason:
+    """Return why a map fails that has lost this list."""
+    return int(Why.NOT_A_LIST), f"{_name_of(source)} (deleted with its queue)"
 
 
 def _has_items_elsewhere(ctx: Context, tables: FlowTables, workflow: Workflow, name: str) -> bool:
@@ -144,7 +150,7 @@ def _advanced(
     index, unit = divmod(known.at, _STRIDE)
     source = sources[index]
     if _was_deleted(ctx, tables, workflow, source):
-        raise _UnusableError(Why.NOT_A_LIST, f"{_name_of(source)} (deleted with its queue)")
+        raise _UnusableError(*deletion_of(source))
     items: Items | None
     if source.kind == ListKind.FLATTENED:
         more, next_unit = _flattened(ctx, tables, workflow, source, unit)
@@ -214,6 +220,8 @@ def _flattened(
         elif result is not None:
             later = results_of(tables, workflow, place, unit + 1, _READ_AHEAD)
             raise _NotAtHandError([result], [one for _, one in later if one is not None])
+        elif ctx.level >= EXACT_RESTORE_LEVEL and is_unit_lost(tables, workflow, place, unit):
+            raise _UnusableError(*deletion_of(source))
     return tuple(found), 0
 
 

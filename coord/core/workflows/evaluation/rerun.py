@@ -262,7 +262,7 @@ def has_succeeded(tables: FlowTables, workflow: Workflow, place: int, unit: int)
         return task.state is COMPLETED
     batch = spec.map.batch or 1
     rows = rows_between(tables, workflow, place, unit * batch, (unit + 1) * batch)
-    return all(row is None for row in rows)
+    return all(row is None for row in rows) and not node.has_lost(unit)
 
 
 def redo_units(

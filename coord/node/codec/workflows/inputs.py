@@ -17,11 +17,12 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
-from coord.core.workflows.data.lost_results import input_warnings
+from coord.core.workflows.data.lost_results import input_warnings, lost_list
 from coord.core.workflows.data.results import items_wanted
 from coord.core.workflows.queries.views import workflow_info
 from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables
+from coord.node.codec.errors import UnreadableValueError
 from coord.node.codec.workflows.definitions import put_argument
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.arguments import field_of, grouped, input_members, joined, json_list
@@ -76,6 +77,19 @@ def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
         message.is_handler = True
     if place.first is not None:
         message.index = place.first
+
+
+def check_items(state: State, task: Task | None) -> None:
+    """Raise `UnreadableValueError` if an item that a map's task works on no longer exists."""
+    if task is None or task.flow is None or is_handler(task):
+        return
+    tables, (serial, place, unit) = flow_tables(state), task.flow
+    if source := lost_list(tables, tables.workflows[serial], place, unit):
+        raise UnreadableValueError(
+            f"its item, a result of node {source.of!r}, was deleted with its queue. To compute it"
+            " again, fork the workflow at that node",
+            lost=True,
+        )
 
 
 def part_of(
