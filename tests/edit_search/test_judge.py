@@ -6,7 +6,7 @@ import pytest
 
 from agentnode import ApprovalRejectedError, Context, days
 from tests.edit_search import edits, judge
-from tests.edit_search.search import Search, programs
+from tests.edit_search.search import Search, programs, run_case
 from tests.edit_search.source import remove_files
 
 
@@ -134,4 +134,12 @@ async def test_a_programs_own_doing_is_no_fault(name, answer, edited, stop, kind
     (point,) = [one for one in await search.stops(answer) if str(one) == stop]
     verdict = await search.run(answer, point, edit_with(search, edited))
     assert len(verdict.ledger.of_kind(kind)) == count, verdict
+    assert not verdict.faults, verdict
+
+
+async def test_a_rollback_keeps_a_step_that_another_branch_finished_before_the_run_parked():
+    verdict = await run_case("generated.3/approve/fail1/add-approval:20+reword:30.47")
+    assert verdict.ledger.was_parked
+    assert [one.subject for one in verdict.ledger.of_kind("model")] == ["item4", "item52"]
+    assert "item52" in verdict.ledger.result
     assert not verdict.faults, verdict
