@@ -186,7 +186,7 @@ def wrong_outcome(evidence: Evidence) -> Iterator[str]:
 
 
 def _is_same_call(source: Call, call: Call, ledger: Ledger) -> bool:
-    if _request(source) == _request(call):
+    if _are_equal(source, call):
         return True
     if source.execution == call.execution:
         return False
@@ -196,13 +196,19 @@ def _is_same_call(source: Call, call: Call, ledger: Ledger) -> bool:
             (one.execution, one.key) == (call.execution, call.key)
             and one.outcome == call.outcome
             and one.ended_at < call.ended_at
-            and _request(one) != _request(call)
+            and not _are_equal(one, call)
             for one in ledger.calls
         )
     # An edit or the clock has changed the inputs, unless they are those of another earlier call.
     earlier = (one for one in ledger.calls if one.execution == source.execution)
     is_in_place = (source.site, source.occurrence) == (call.site, call.occurrence)
     return is_in_place and not any(_request(one) == _request(call) for one in earlier)
+
+
+def _are_equal(one: Call, other: Call) -> bool:
+    """With a key, calls with the same arguments are equal even on different lines."""
+    is_twin = other.arguments and (one.method, one.arguments) == (other.method, other.arguments)
+    return bool(one.site == other.site or is_twin) and one.inputs == other.inputs
 
 
 def _request(call: Call) -> Hashable:

@@ -32,6 +32,7 @@ class Call:
     occurrence: int = 0  # how often this execution had reached the site before
     inputs: tuple[str, ...] = ()  # the values of the variables that the call uses
     key: str | None = None
+    arguments: str = ""  # of a call with a key: their source text, without `repeatable`
     target: str = ""  # the name of a signal, an approval or a mailbox
     is_repeatable: bool = False
     parent: Call | None = None  # the enclosing step

@@ -123,6 +123,9 @@ def _details(call: ast.Call) -> str:
         details["key"] = key.value
     elif method == "once" and isinstance(call.args[0], ast.Constant):
         details["key"] = call.args[0]
+    if "key" in details:
+        arguments = [*call.args, *(one for one in call.keywords if one.arg != "repeatable")]
+        details["arguments"] = ast.Constant(", ".join(map(ast.unparse, arguments)))
     if repeatable := keyword(call, "repeatable"):
         details["is_repeatable"] = repeatable.value
     if method in _WITH_TARGET and call.args:
