@@ -30,12 +30,20 @@ class Kill(Nemesis):
 
 
 class KillAll(Kill):
-    """Kill the whole cluster at once with SIGKILL."""
+    """Kill the whole cluster at once with SIGKILL. The fault lasts until the nodes respond again.
+    Otherwise, on a slow machine, every later kill would hit nodes that have yet to start."""
 
     name: ClassVar[str] = "kill-all"
     variants: ClassVar[tuple[str, ...]] = ("all",)
     often: ClassVar[tuple[str, ...]] = ()
     hold_s: ClassVar[tuple[float, float]] = (0.1, 1.5)
+
+    async def end(self) -> None:
+        await super().end()
+        loop, cluster = asyncio.get_running_loop(), self.cluster
+        deadline = loop.time() + RECOVERY_S
+        while loop.time() < deadline and len(await cluster.roles()) < len(cluster.running()):
+            await asyncio.sleep(LOOK_S)
 
 
 class Failover(Kill):

@@ -61,6 +61,7 @@ async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTe
     await kill.begin()
     assert cluster.running() == []
     await kill.end()
+    assert len(await cluster.roles()) == len(pids), "the next fault would hit starting nodes"
     assert await writes(cluster)
     assert all(cluster.pid(node_id) != pid for node_id, pid in pids.items())
 
