@@ -42,7 +42,9 @@ class KillAll(Kill):
         await super().end()
         loop, cluster = asyncio.get_running_loop(), self.cluster
         deadline = loop.time() + RECOVERY_S
-        while loop.time() < deadline and len(await cluster.roles()) < len(cluster.running()):
+        while loop.time() < deadline:
+            if len(await cluster.roles()) == len(cluster.running()):
+                return
             await asyncio.sleep(LOOK_S)
 
 

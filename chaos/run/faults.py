@@ -47,12 +47,14 @@ class FaultDriver:
         self._cluster, self._recorder = cluster, recorder
 
     async def run(self, planned: Sequence[Planned]) -> None:
-        """Start every fault at its time. If cancelled, undo the one under way and skip the rest."""
+        """Start every fault at its time, or after the quiet time of one that has ended late. If
+        cancelled, undo the one under way and skip the rest."""
         loop = asyncio.get_running_loop()
-        started = loop.time()
+        started = quiet_until = loop.time()
         for fault in planned:
-            await asyncio.sleep(max(0.0, started + fault.start_s - loop.time()))
+            await asyncio.sleep(max(started + fault.start_s, quiet_until) - loop.time())
             await self._one(fault)
+            quiet_until = loop.time() + fault.quiet_s
 
     async def _one(self, planned: Planned) -> None:
         nemeses = [

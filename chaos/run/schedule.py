@@ -44,6 +44,7 @@ class Planned:
     start_s: float
     hold_s: float
     parts: tuple[Part, ...]
+    quiet_s: float = 0.0  # after it, even if it has lasted longer than planned
 
     @property
     def name(self) -> str:
@@ -135,9 +136,10 @@ def plan(
             rng.shuffle(bag)
         parts = tuple(_draw(name, variant, rng) for name, variant in bag.pop().parts)
         length_s = max(map(length_of, parts))
-        next_s = now + every_s if every_s else now + length_s + rng.uniform(*quiet_s)
+        rest_s = 0.0 if every_s else rng.uniform(*quiet_s)
+        next_s = now + every_s if every_s else now + length_s + rest_s
         length_s = min(length_s, max(0.3, min(next_s, duration_s) - now - 0.3))
-        planned.append(Planned(now, length_s, parts))
+        planned.append(Planned(now, length_s, parts, rest_s))
         now = next_s
     return planned
 

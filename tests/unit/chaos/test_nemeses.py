@@ -6,6 +6,7 @@ import asyncio
 import random
 import shutil
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,15 @@ from chaos.nemeses import NEMESES, disks
 from chaos.nemeses.base import Nemesis
 from chaos.nodes.control import MachineFaults, add_note, read_faults
 from chaos.run.faults import FaultDriver
-from chaos.run.schedule import Part, Planned, ScheduleError, parse_specs, settings_for, steered
+from chaos.run.schedule import (
+    Part,
+    Planned,
+    ScheduleError,
+    parse_specs,
+    plan,
+    settings_for,
+    steered,
+)
 from chaos.testbed.cluster import ClusterUnderTest
 from chaos.testbed.hardware import HardwareError
 from chaos.testbed.proxy import CLEAR, CUT, Condition, Link, Links, Mode
@@ -245,6 +254,14 @@ async def test_a_fault_that_is_undone_as_the_run_ends_has_an_end(
     [fault] = driver.faults
     assert fault.end_ns >= fault.start_ns
     assert driver.current is None
+
+
+async def test_a_fault_that_ends_late_keeps_its_quiet_time(tmp_path):
+    planned = plan(parse_specs("delay", frozenset()), 10, 1, (0.1, 0.1), hold_s=(0, 0))
+    driver = FaultDriver(Stubborn(tmp_path), Recorder())
+    await driver.run([replace(one, start_s=0.0) for one in planned[:2]])  # both overdue
+    first, second = driver.faults
+    assert second.start_ns - first.end_ns >= 90_000_000
 
 
 async def run_fault(cluster: ClusterUnderTest, *parts: tuple[str, str]) -> FaultDriver:
