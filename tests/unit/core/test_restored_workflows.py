@@ -72,6 +72,37 @@ def test_a_map_over_deleted_results_fails():
     assert nodes.workflow.state is WorkflowState.FAILED
 
 
+def test_a_task_that_the_deletion_has_cancelled_is_not_taken_for_a_deleted_result():
+    nodes = Nodes()
+    tolerant = ["a/<plan/map=plan:10:1000/queue=a", "b/<a/map=a.:1:1000/queue=b"]
+    nodes.start("plan", *tolerant, "c/<b/map=b./queue=c")
+    nodes.complete("q", items=3)
+    first, *others = nodes.claim("a")
+    nodes.fail([first])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others]))
+    nodes.delete("b")  # this cancels the task of the second item
+
+    nodes.add_restored_node()
+    nodes.complete("b")
+    nodes.complete("c")
+    assert nodes.workflow.state is WorkflowState.COMPLETED
+
+
+@pytest.mark.parametrize(("completed", "ending"), [(0, "COMPLETED"), (1, "FAILED")])
+@pytest.mark.parametrize("reader", ["map=a.", "map=a*"], ids=["results", "flattened"])
+def test_a_map_after_a_failed_one_fails_only_if_a_result_was_deleted(completed, ending, reader):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", f"b/<a*/{reader}/queue=b")
+    nodes.complete("q", items=2)
+    for task in nodes.claim("a")[:completed]:
+        nodes.run(CompleteTasks([CompleteItem(*task, b"[1]")]))
+    nodes.delete("a")
+
+    nodes.add_restored_node()
+    nodes.finish_chores()
+    assert nodes.workflow.state.name == ending
+
+
 @pytest.mark.parametrize("deleted", ["b", "other"])
 def test_items_without_tasks_neither_hide_deleted_results_nor_count_as_such(deleted):
     nodes = Nodes()

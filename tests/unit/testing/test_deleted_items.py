@@ -2,7 +2,7 @@
 
 import pytest
 
-from agentnode import Agent
+from agentnode import Agent, PermanentError
 from coord.client import WorkflowFailedError
 
 ORDERS = [1, 2, 3, 4, 5]
@@ -13,7 +13,7 @@ def paid():
     return []
 
 
-async def start(cluster, paid, *, deletes_at, queue="prices", **options):
+async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, **options):
     agent = Agent()
 
     @agent.task(queue="orders")
@@ -29,6 +29,8 @@ async def start(cluster, paid, *, deletes_at, queue="prices", **options):
         paid.append(amount)
         if len(paid) == deletes_at:
             await cluster.client.queues.delete(queue)
+            if fails:
+                raise PermanentError("declined")
 
     @agent.workflow()
     def payouts():
@@ -38,13 +40,14 @@ async def start(cluster, paid, *, deletes_at, queue="prices", **options):
     return await payouts.start()
 
 
+@pytest.mark.parametrize("tolerate", [0, 0.9])
 @pytest.mark.parametrize(
     ("options", "first"),
     [({"window": 1}, 1), ({}, 1), ({"batch": 2}, [1, 2])],
     ids=["tasks to be made", "tasks in the queue", "batches in the queue"],
 )
-async def test_the_map_fails_instead_of_skipping_items(cluster, paid, options, first):
-    run = await start(cluster, paid, deletes_at=1, **options)
+async def test_the_map_fails_instead_of_skipping_items(cluster, paid, options, first, tolerate):
+    run = await start(cluster, paid, deletes_at=1, tolerate=tolerate, **options)
     with pytest.raises(WorkflowFailedError, match=r"price.*deleted with its queue"):
         await run.result()
     assert paid == [first]
@@ -55,3 +58,19 @@ async def test_the_map_completes_if_it_no_longer_needs_the_queue(cluster, paid, 
     run = await start(cluster, paid, deletes_at=deletes_at, queue=queue, window=2)
     await run.result()
     assert paid == ORDERS
+
+
+async def test_the_map_tolerates_the_failure_of_a_task_that_had_its_item(cluster, paid):
+    run = await start(cluster, paid, deletes_at=len(ORDERS), fails=True, tolerate=0.2)
+    await run.result()
+    assert paid == ORDERS
+
+
+@pytest.mark.parametrize("window", [1, 5])
+async def test_a_fork_at_the_deleted_node_computes_the_items_again(cluster, paid, window):
+    run = await start(cluster, paid, deletes_at=1, window=window)
+    with pytest.raises(WorkflowFailedError):
+        await run.result()
+    fork = await cluster.client.workflows.fork(run.workflow_id, "price")
+    await cluster.client.workflows.wait(fork.workflow_id)
+    assert paid == [1, *ORDERS]

@@ -12,6 +12,10 @@ from coord.core.workflows.state.tables import FlowTables
 
 LOST_RESULTS_LEVEL: Final = 9
 
+ITEM_DELETED: Final = "its item was deleted with its queue"
+"""Part of the error with which a node fails a map's task instead of handing it out. The state
+machine looks for it, so it must not change."""
+
 
 def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> list[str]:
     """Return what a task's worker should log about such results among its inputs."""
@@ -63,13 +67,13 @@ def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int)
 
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
-    """Return whether a node's results were deleted with their queue. Below level 10, a map
-    does not record that. Its tasks share a queue, so the first and last ones stand for all."""
+    """Return whether a node's results were deleted with their queue. A map's tasks share a queue,
+    so the first and last ones stand for all. From level 10 on, so does any that had a result."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE or node.results is not None:
         return False
-    if node.lost:
+    if node.lost_results:
         return True
     units = (0, len(node.tasks) - 1) if node.tasks else (0,)
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)
@@ -82,7 +86,7 @@ def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) 
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.results is not None:
         return False
-    if node.has_lost(unit):
+    if node.has_lost_result(unit):
         return True
     tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
     if tail == NO_NODE or has_list(tables, workflow, tail):

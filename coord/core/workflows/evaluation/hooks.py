@@ -113,7 +113,8 @@ class Hooks:
         if unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL and self._workflow_of(task).retention_ms:
             node = self._tables.nodes.get((serial, place))
             if node is not None and node.tasks is not None:
-                self._tables.nodes.edit((serial, place)).mark_lost(unit)
+                had_result = task.state is TaskState.COMPLETED
+                self._tables.nodes.edit((serial, place)).mark_lost(unit, had_result=had_result)
 
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be put back: only a node that asks for a

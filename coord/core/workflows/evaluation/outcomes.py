@@ -8,12 +8,15 @@ from enum import IntEnum
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.journal.state import EntryState
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import COMPLETED, TaskState
 from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts_of_loop
+from coord.core.workflows.data.lost_results import ITEM_DELETED, lost_list
 from coord.core.workflows.definitions.model import Loop
+from coord.core.workflows.evaluation.map_lists import deletion_of
 from coord.core.workflows.lifecycle.transitions import ITSELF, By, end_node
 from coord.core.workflows.state.history import note, touch
 from coord.core.workflows.state.records import (
@@ -154,12 +157,25 @@ def _unit_ended(
     touch(ctx, workflow)
     if task.state is not TaskState.COMPLETED:
         node.task = node.task if node.goal else task.serial
+        _fail_if_item_was_deleted(ctx, tables, workflow, node, task)
         count_unit(ctx, tables, workflow, place, node, task.flow.unit, task.task_id, by)
     elif (place, task.flow.unit) in workflow.groups and workflow.state in GOES_ON:
         node.grown += 1
         node.committed = ctx.revision
     else:
         count_unit(ctx, tables, workflow, place, node, task.flow.unit)
+
+
+def _fail_if_item_was_deleted(
+    ctx: Context, tables: FlowTables, workflow: Workflow, node: FlowNode, task: Task
+) -> None:
+    """A map tolerates items that have failed, but not items that it could not hand out."""
+    assert task.flow is not None
+    _, place, unit = task.flow
+    if ctx.level < EXACT_RESTORE_LEVEL or node.goal or ITEM_DELETED not in task.last_error:
+        return
+    if source := lost_list(tables, workflow, place, unit):
+        decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))
 
 
 def count_unit(

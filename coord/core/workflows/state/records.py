@@ -328,6 +328,7 @@ class FlowNode:
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
     lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
+    lost_results: bytes = b""  # a bitmap of those among them that had completed
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
@@ -337,14 +338,28 @@ class FlowNode:
 
     def has_lost(self, unit: int) -> bool:
         """Return whether a map has recorded the deletion of one of its tasks."""
-        byte, bit = divmod(unit, 8)
-        return byte < len(self.lost) and bool(self.lost[byte] >> bit & 1)
+        return _has_bit(self.lost, unit)
 
-    def mark_lost(self, unit: int) -> None:
-        byte, bit = divmod(unit, 8)
-        bitmap = bytearray(self.lost.ljust(byte + 1, b"\0"))
-        bitmap[byte] |= 1 << bit
-        self.lost = bytes(bitmap)
+    def has_lost_result(self, unit: int) -> bool:
+        """Return whether a map has recorded the deletion of one of its completed tasks."""
+        return _has_bit(self.lost_results, unit)
+
+    def mark_lost(self, unit: int, *, had_result: bool) -> None:
+        self.lost = _with_bit(self.lost, unit)
+        if had_result:
+            self.lost_results = _with_bit(self.lost_results, unit)
+
+
+def _has_bit(bitmap: bytes, index: int) -> bool:
+    byte, bit = divmod(index, 8)
+    return byte < len(bitmap) and bool(bitmap[byte] >> bit & 1)
+
+
+def _with_bit(bitmap: bytes, index: int) -> bytes:
+    byte, bit = divmod(index, 8)
+    changed = bytearray(bitmap.ljust(byte + 1, b"\0"))
+    changed[byte] |= 1 << bit
+    return bytes(changed)
 
 
 class Added(NamedTuple):

@@ -328,6 +328,7 @@ def _node_row(n: FlowNode) -> Row:
         n.redo,
         n.cut,
         n.lost,
+        n.lost_results,
     )
 
 

@@ -17,7 +17,7 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
-from coord.core.workflows.data.lost_results import input_warnings, lost_list
+from coord.core.workflows.data.lost_results import ITEM_DELETED, input_warnings, lost_list
 from coord.core.workflows.data.results import items_wanted
 from coord.core.workflows.queries.views import workflow_info
 from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
@@ -85,11 +85,8 @@ def check_items(state: State, task: Task | None) -> None:
         return
     tables, (serial, place, unit) = flow_tables(state), task.flow
     if source := lost_list(tables, tables.workflows[serial], place, unit):
-        raise UnreadableValueError(
-            f"its item, a result of node {source.of!r}, was deleted with its queue. To compute it"
-            " again, fork the workflow at that node",
-            lost=True,
-        )
+        remedy = f"To compute it again, fork the workflow at node {source.of!r}"
+        raise UnreadableValueError(f"{ITEM_DELETED}. {remedy}", lost=True)
 
 
 def part_of(
