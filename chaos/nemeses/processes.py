@@ -6,10 +6,21 @@ import asyncio
 from typing import ClassVar
 
 from chaos.nemeses.base import TARGETS, Nemesis, names
+from chaos.testbed.cluster import ClusterUnderTest
 
 ROLLING_PAUSE_S = 0.5
 RECOVERY_S = 15.0
 LOOK_S = 0.05
+
+
+async def until_responding(cluster: ClusterUnderTest, nodes: set[str]) -> None:
+    """Wait until these nodes respond, but no longer than `RECOVERY_S`."""
+    now = asyncio.get_running_loop().time
+    deadline = now() + RECOVERY_S
+    while now() < deadline:
+        if nodes <= (await cluster.roles()).keys():
+            return
+        await asyncio.sleep(LOOK_S)
 
 
 class Kill(Nemesis):
@@ -40,12 +51,7 @@ class KillAll(Kill):
 
     async def end(self) -> None:
         await super().end()
-        loop, cluster = asyncio.get_running_loop(), self.cluster
-        deadline = loop.time() + RECOVERY_S
-        while loop.time() < deadline:
-            if len(await cluster.roles()) == len(cluster.running()):
-                return
-            await asyncio.sleep(LOOK_S)
+        await until_responding(self.cluster, set(self.cluster.running()))
 
 
 class Failover(Kill):

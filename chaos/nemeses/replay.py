@@ -6,7 +6,7 @@ import asyncio
 from typing import ClassVar
 
 from chaos.nemeses.base import Nemesis, pick
-from chaos.nemeses.processes import RECOVERY_S
+from chaos.nemeses.processes import until_responding
 from chaos.nodes.control import MachineFaults
 
 HANDOVER_S = 5.0
@@ -53,12 +53,7 @@ class LongReplay(Nemesis):
     async def _start(self, nodes: set[str]) -> None:
         for node_id in sorted(nodes):
             await self.cluster.start(node_id)
-        now = asyncio.get_running_loop().time
-        until = now() + RECOVERY_S
-        while now() < until:
-            if nodes <= (await self.cluster.roles()).keys():
-                return
-            await asyncio.sleep(_LOOK_S)
+        await until_responding(self.cluster, nodes)
 
     async def _leads_ready_nodes(self) -> bool:
         cluster, roles = self.cluster, await self.cluster.roles()
