@@ -16,10 +16,12 @@ from coord.core.tasks.declared.records import TaskType
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.lost_results import is_task_deleted
-from coord.core.workflows.definitions.model import NO_CLEANUP, Cleanup, Definition
+from coord.core.workflows.definitions.model import Cleanup, Definition
 from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.queries.views import get_workflow
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_replicas import Replicas
@@ -33,12 +35,12 @@ class Nodes(Replicas):
         self.finish_chores()
         return reply
 
-    def define(self, name, *nodes, cleanup=NO_CLEANUP):
+    def define(self, name, *nodes, **options):
         nodes = tuple(node_of(one) if isinstance(one, str) else one for one in nodes)
-        self.run(PutDefinition(Definition(name, nodes, cleanup=cleanup), b"", digest_of(name)))
+        self.run(PutDefinition(Definition(name, nodes, **options), b"", digest_of(name)))
 
-    def start(self, *nodes, cleanup=NO_CLEANUP):
-        self.define("root", *nodes, cleanup=cleanup)
+    def start(self, *nodes, **options):
+        self.define("root", *nodes, **options)
         self.run(StartWorkflow("w", "root", b"", (), 60_000))
 
     def claim(self, queue):
@@ -136,6 +138,25 @@ def test_a_map_over_deleted_results_of_added_nodes_fails(level, ending, reader):
     nodes.add_restored_node()
     nodes.complete("q")
     assert nodes.workflow.state.name == ending
+
+
+@pytest.mark.parametrize(("deleted", "is_missed"), [("last", True), ("first", False)])
+def test_the_output_and_a_fork_miss_deleted_results_of_added_nodes(deleted, is_missed):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "other/queue=other", output="a")
+    nodes.complete("q", items=2)
+    for queue, added in [("a", "first/queue=first"), ("first", "last/queue=last")]:
+        adds = Commit(children=(node_of(added),))
+        tasks = nodes.claim(queue)
+        nodes.run(CompleteTasks([CompleteItem(*task, b"1", None, adds) for task in tasks]))
+    nodes.complete("last")
+    nodes.complete("other")
+    nodes.delete(deleted)
+
+    nodes.add_restored_node()
+    shown = get_workflow(nodes.machines[-1].state, "w")
+    assert ("deleted with its queue" in shown.no_result) == is_missed
+    assert isinstance(nodes.do(ForkWorkflow("w", "other"), nodes.first), Rejected) == is_missed
 
 
 def test_a_redrive_does_not_take_a_deleted_task_for_an_item_that_needed_none():

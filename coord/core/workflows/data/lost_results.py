@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.core.tasks.records import Task
+from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.data.results import has_list, lists_in_results, source_of, without_result
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import ArgumentKind, Child, MapList
@@ -15,6 +17,25 @@ LOST_RESULTS_LEVEL: Final = 9
 ITEM_DELETED: Final = "its item was deleted with its queue"
 """Part of the error with which a node fails a map's task instead of handing it out. The state
 machine looks for it, so it must not change."""
+
+
+def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
+    """Record a deleted task in its map, or in the map whose task has added its node."""
+    assert task.flow is not None
+    serial, place, unit = task.flow
+    node, graph = tables.nodes.get((serial, place)), tables.graph(workflow)
+    if node is not None and node.tasks is not None:
+        node = tables.nodes.edit((serial, place))
+        node.mark_lost(unit)
+        if task.state is COMPLETED:
+            node.mark_result_lost(unit)
+        return
+    while place != NO_NODE and place not in graph.units:
+        place = graph.parents[place]
+    if place != NO_NODE:
+        place, unit = graph.parents[place], graph.units[place]
+        if is_unit_lost(tables, workflow, place, unit):
+            tables.nodes.edit((serial, place)).mark_result_lost(unit)
 
 
 def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> list[str]:
@@ -68,7 +89,7 @@ def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int)
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     """Return whether a node's results were deleted with their queue. A map's tasks share a queue,
-    so the first and last ones stand for all. From level 10 on, so does any that had a result."""
+    so the first and last ones stand for all. From level 10 on, it also records lost results."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE or node.results is not None:

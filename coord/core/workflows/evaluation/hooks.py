@@ -16,6 +16,7 @@ from coord.core.tasks.states import TaskState
 from coord.core.workflows.data.declared import declared_task
 from coord.core.workflows.data.digests import digest_of_input, may_have_used_board
 from coord.core.workflows.data.inputs import input_size
+from coord.core.workflows.data.lost_results import record_deletion
 from coord.core.workflows.definitions.model import Child
 from coord.core.workflows.errors import node_not_open, workflow_ended
 from coord.core.workflows.evaluation.cleanup import (
@@ -109,12 +110,10 @@ class Hooks:
     def forgotten(self, ctx: Context, task: Task) -> None:
         """Have a map record its loss, because a restore finds only the tasks that still exist."""
         assert task.flow is not None
-        serial, place, unit = task.flow
-        if unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL and self._workflow_of(task).retention_ms:
-            node = self._tables.nodes.get((serial, place))
-            if node is not None and node.tasks is not None:
-                had_result = task.state is TaskState.COMPLETED
-                self._tables.nodes.edit((serial, place)).mark_lost(unit, had_result=had_result)
+        if task.flow.unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL:
+            workflow = self._workflow_of(task)
+            if workflow.retention_ms:
+                record_deletion(self._tables, workflow, task)
 
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be put back: only a node that asks for a

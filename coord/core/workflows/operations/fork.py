@@ -417,6 +417,8 @@ def _is_purged(tables: FlowTables, source: Workflow, place: int) -> bool:
         return False
     if over is None or node.tasks is None:
         return node.task not in tables.tasks.tasks
+    if node.lost_results:
+        return True
     kept = sum([has_succeeded(tables, source, place, unit) for unit in range(len(node.tasks))])
     return kept * (over.batch or 1) < node.done
 
