@@ -24,7 +24,7 @@ from typing import Final
 from coord.client.transport.preconditions import Unchanged
 
 _ECHO_TIMEOUT_S: Final = 5.0
-_NO_SIGPIPE: Final = getattr(socket, "MSG_NOSIGNAL", 0)  # a program may not ignore that signal
+_NO_SIGPIPE: Final = getattr(socket, "MSG_NOSIGNAL", 0)  # in case SIGPIPE is not ignored
 _PROGRAM: Final = """# agentnode signal sentinel
 import _signal, os, sys
 outer, inner, group = map(int, sys.argv[1:])

@@ -13,7 +13,7 @@ def paid():
     return []
 
 
-async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, **options):
+async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, asks=False, **options):
     agent = Agent()
 
     @agent.task(queue="orders")
@@ -24,7 +24,7 @@ async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, **opt
     async def price(order: int) -> int:
         return order
 
-    @agent.task()
+    @agent.task(**({"on_exhausted": "ask"} if asks else {}))
     async def pay(amount: int | list[int] | None = None) -> None:
         paid.append(amount)
         if len(paid) == deletes_at:
@@ -43,12 +43,12 @@ async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, **opt
 @pytest.mark.parametrize("tolerate", [0, 0.9])
 @pytest.mark.parametrize(
     ("options", "first"),
-    [({"window": 1}, 1), ({}, 1), ({"batch": 2}, [1, 2])],
-    ids=["tasks to be made", "tasks in the queue", "batches in the queue"],
+    [({"window": 1}, 1), ({}, 1), ({"batch": 2}, [1, 2]), ({"asks": True}, 1)],
+    ids=["tasks to be made", "tasks in the queue", "batches in the queue", "tasks that ask"],
 )
 async def test_the_map_fails_instead_of_skipping_items(cluster, paid, options, first, tolerate):
     run = await start(cluster, paid, deletes_at=1, tolerate=tolerate, **options)
-    with pytest.raises(WorkflowFailedError, match=r"price.*deleted with its queue"):
+    with pytest.raises(WorkflowFailedError, match=r"price.*deleted with its queue.*fork"):
         await run.result()
     assert paid == [first]
 

@@ -341,3 +341,25 @@ async def test_the_retention_of_a_node(cluster):
 
     with pytest.warns(DefinitionWarning, match="retention_ms of 'audit' has no effect"):
         await review.start()
+
+
+@both_ways
+async def test_an_argument_that_is_deleted_while_its_map_runs(cluster, warned, is_wrong):
+    agent = Agent()
+
+    @agent.task(queue="old")
+    async def rate() -> int:
+        return 7
+
+    @agent.task()
+    async def pay(amount: int, rate: int | None = None) -> None:
+        if is_wrong and amount == 1:
+            await cluster.client.queues.delete("old")
+
+    @agent.workflow()
+    def payouts():
+        return pay.map([1, 2], rate=rate.node())
+
+    cluster.work(agent, slots=1)
+    await (await payouts.start()).result()
+    assert warned("the results of node 'rate' were deleted") == is_wrong

@@ -6,7 +6,13 @@ from typing import Final
 
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import COMPLETED
-from coord.core.workflows.data.results import has_list, lists_in_results, source_of, without_result
+from coord.core.workflows.data.results import (
+    has_list,
+    lists_in_results,
+    results_of,
+    source_of,
+    without_result,
+)
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import ArgumentKind, Child, MapList
 from coord.core.workflows.state.records import NodeState, Workflow
@@ -15,8 +21,11 @@ from coord.core.workflows.state.tables import FlowTables
 LOST_RESULTS_LEVEL: Final = 9
 
 ITEM_DELETED: Final = "its item was deleted with its queue"
-"""Part of the error with which a node fails a map's task instead of handing it out. The state
-machine looks for it, so it must not change."""
+"""Part of the error with which the server fails a map's task at its claim. The state machine looks
+for it, so it must not change."""
+
+LIST_DELETED: Final = " (deleted with its queue)"
+"""Follows the name of the list in the stored reason of a map that has lost it."""
 
 
 def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
@@ -27,30 +36,36 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
     if node is not None and node.tasks is not None:
         node = tables.nodes.edit((serial, place))
         node.mark_lost(unit)
-        if task.state is COMPLETED:
+        if task.state is COMPLETED and node.results is None:
             node.mark_result_lost(unit)
         return
-    while place != NO_NODE and place not in graph.units:
-        place = graph.parents[place]
-    if place != NO_NODE:
-        place, unit = graph.parents[place], graph.units[place]
-        if is_unit_lost(tables, workflow, place, unit):
-            tables.nodes.edit((serial, place)).mark_result_lost(unit)
+    while (parent := graph.parents[place]) != NO_NODE:
+        node = tables.nodes.get((serial, place))
+        if graph.nodes[place].loop is not None and node and node.state is not NodeState.DONE:
+            return  # a later round may replace the result
+        if place in graph.units:
+            if is_unit_lost(tables, workflow, parent, graph.units[place]):
+                tables.nodes.edit((serial, parent)).mark_result_lost(graph.units[place])
+            return
+        place = parent
 
 
 def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> list[str]:
     """Return what a task's worker should log about such results among its inputs."""
     graph = tables.graph(workflow)
     spec = graph.nodes[place]
-    if unit < 0 and is_task_deleted(tables, workflow, place, ~unit):
+    if unit < 0:
+        if not (
+            is_task_deleted(tables, workflow, place, ~unit)
+            or is_unit_lost(tables, workflow, place, ~unit)
+        ):
+            return []
         return [
             f"the result of node {spec.name!r} was deleted with its queue, so its compensation gets"
             " an empty input. Check that the work was undone"
         ]
-    if unit != 0:
-        return []
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
-    if not spec.input and spec.args is None:
+    if not spec.input and spec.args is None and not unit:
         names = [edge.node for edge in spec.after]
     for name in names:
         if is_lost(tables, workflow, graph.places[name]):
@@ -89,10 +104,10 @@ def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int)
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     """Return whether a node's results were deleted with their queue. A map's tasks share a queue,
-    so the first and last ones stand for all. From level 10 on, it also records lost results."""
+    so the first and last ones stand for all, unless `FlowNode.lost_results` knows better."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
-    if node is None or node.state is not NodeState.DONE or node.results is not None:
+    if node is None or node.state is not NodeState.DONE:
         return False
     if node.lost_results:
         return True
@@ -100,17 +115,25 @@ def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)
 
 
+def lost_results_of(tables: FlowTables, workflow: Workflow, place: int) -> bytes:
+    """Return the `FlowNode.lost_results` for a copy of a node's results."""
+    node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
+    if node is not None and (node.lost_results or node.tasks is not None):
+        return node.lost_results
+    return b"\1" if is_lost(tables, workflow, place) else b""
+
+
 def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
     """Return whether one result of a map was deleted: with its task, or with that of a node that
     the task has added."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
-    if node is None or node.results is not None:
+    if node is None:
         return False
     if node.has_lost_result(unit):
         return True
     tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
-    if tail == NO_NODE or has_list(tables, workflow, tail):
+    if tail == NO_NODE or node.results is not None or has_list(tables, workflow, tail):
         return False
     return is_lost(tables, workflow, tail)
 
@@ -123,8 +146,15 @@ def lost_list(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> 
     if over is None or unit < 0:
         return None
     batch = over.batch or 1
-    for source in lists_in_results(tables, workflow, place):
-        for index in range(unit * batch, (unit + 1) * batch):
-            if is_unit_lost(tables, workflow, graph.places[source.of], index):
-                return source
+    sources = {one: graph.places[one.of] for one in lists_in_results(tables, workflow, place)}
+    for index in range(unit * batch, (unit + 1) * batch):
+        lost = [one for one, at in sources.items() if is_unit_lost(tables, workflow, at, index)]
+        # The map skips an index anyway if another of its lists has never had that item.
+        others = (at for one, at in sources.items() if one not in lost)
+        if lost and all(_has_result(tables, workflow, at, index) for at in others):
+            return lost[0]
     return None
+
+
+def _has_result(tables: FlowTables, workflow: Workflow, place: int, index: int) -> bool:
+    return any(result is not None for _, result in results_of(tables, workflow, place, index, 1))

@@ -6,12 +6,14 @@ from functools import partial
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
 from coord.core.workflows.data.conditions import note_doubts_of_loop
 from coord.core.workflows.data.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
+from coord.core.workflows.data.lost_results import lost_results_of
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     as_list,
@@ -216,6 +218,8 @@ def child_ended(
         if (workflow.serial, place, unit) not in tables.outcomes:
             result = _outcome_of(ctx, tables, child) if is_done else None
             keep_outcome(ctx, tables, workflow, place, unit, result)
+            if result is not None and _lost_output(ctx, tables, child):
+                node.mark_result_lost(unit)
             node.live -= 1
             if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
@@ -259,9 +263,17 @@ def _child_completed(
         if workflow.state in GOES_ON and not is_loop_done(tables, workflow, loop):
             _round_ended(ctx, tables, workflow, place, node, child, loop)
             return
-    set_results(ctx, tables, workflow, node, workflow_results(tables, child))
+    results, lost = workflow_results(tables, child), _lost_output(ctx, tables, child)
+    set_results(ctx, tables, workflow, node, results, lost)
     node.is_list = workflow_result(tables, child) is None
     end_node(ctx, tables, workflow, place, NodeState.DONE)
+
+
+def _lost_output(ctx: Context, tables: FlowTables, child: Workflow) -> bytes:
+    """Return a bitmap of a workflow's results that were deleted with their queue."""
+    if ctx.level < EXACT_RESTORE_LEVEL:
+        return b""
+    return lost_results_of(tables, child, tables.graph(child).output)
 
 
 def _round_ended(

@@ -16,7 +16,12 @@ from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
-from coord.core.workflows.data.lost_results import LOST_RESULTS_LEVEL, is_lost, is_unit_lost
+from coord.core.workflows.data.lost_results import (
+    LIST_DELETED,
+    LOST_RESULTS_LEVEL,
+    is_lost,
+    is_unit_lost,
+)
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     GATHERED,
@@ -97,7 +102,7 @@ def _was_deleted(ctx: Context, tables: FlowTables, workflow: Workflow, source: M
 
 def deletion_of(source: MapList) -> Reason:
     """Return why a map fails that has lost this list."""
-    return int(Why.NOT_A_LIST), f"{_name_of(source)} (deleted with its queue)"
+    return int(Why.NOT_A_LIST), _name_of(source) + LIST_DELETED
 
 
 def _has_items_elsewhere(ctx: Context, tables: FlowTables, workflow: Workflow, name: str) -> bool:

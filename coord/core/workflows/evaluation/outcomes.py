@@ -73,6 +73,7 @@ def task_ended(ctx: Context, tables: FlowTables, task: Task, by: By) -> None:
         by = _holder_of(task) if by is ITSELF else by
         if spec.compensate is not None and trace_of(tables, task.serial) is not Trace.NOTHING:
             node.committed = ctx.revision
+        _fail_if_item_was_deleted(ctx, tables, workflow, node, task)
     if _asks(workflow, node, task):
         node.asks += 1
         node.task = task.serial
@@ -157,7 +158,6 @@ def _unit_ended(
     touch(ctx, workflow)
     if task.state is not TaskState.COMPLETED:
         node.task = node.task if node.goal else task.serial
-        _fail_if_item_was_deleted(ctx, tables, workflow, node, task)
         count_unit(ctx, tables, workflow, place, node, task.flow.unit, task.task_id, by)
     elif (place, task.flow.unit) in workflow.groups and workflow.state in GOES_ON:
         node.grown += 1
@@ -169,7 +169,7 @@ def _unit_ended(
 def _fail_if_item_was_deleted(
     ctx: Context, tables: FlowTables, workflow: Workflow, node: FlowNode, task: Task
 ) -> None:
-    """A map tolerates items that have failed, but not items that it could not hand out."""
+    """Neither a map's tolerance nor an operator's retry makes up for an item that is gone."""
     assert task.flow is not None
     _, place, unit = task.flow
     if ctx.level < EXACT_RESTORE_LEVEL or node.goal or ITEM_DELETED not in task.last_error:

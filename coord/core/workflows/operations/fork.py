@@ -24,6 +24,7 @@ from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import PayloadForm, TaskSpec
+from coord.core.workflows.data.lost_results import lost_results_of
 from coord.core.workflows.data.results import (
     has_list,
     maps_returned_lists,
@@ -278,6 +279,7 @@ class _Inherited(NamedTuple):
 
     node: FlowNode
     results: Results
+    lost: bytes  # see `FlowNode.lost_results`
     is_list: bool
     items: Items | None
     lists: dict[int, Lists]  # the items that each task of a map has committed
@@ -372,8 +374,8 @@ def _inherit(
         size += sum([lists_size(one) for one in lists.values()])
         if size > _MAX_COPIED_BYTES:
             return limit_exceeded("bytes_of_the_results_of_a_fork", _MAX_COPIED_BYTES)
-        is_list = has_list(tables, source, place)
-        found[name] = _Inherited(rows[place], results, is_list, items, lists)
+        lost, is_list = lost_results_of(tables, source, place), has_list(tables, source, place)
+        found[name] = _Inherited(rows[place], results, lost, is_list, items, lists)
     return found
 
 
@@ -417,8 +419,6 @@ def _is_purged(tables: FlowTables, source: Workflow, place: int) -> bool:
         return False
     if over is None or node.tasks is None:
         return node.task not in tables.tasks.tasks
-    if node.lost_results:
-        return True
     kept = sum([has_succeeded(tables, source, place, unit) for unit in range(len(node.tasks))])
     return kept * (over.batch or 1) < node.done
 
@@ -506,7 +506,7 @@ def _put_node(
         node.tasks = [0] * len(old.tasks)
     if one.results or one.is_list or old.state is NodeState.DONE:
         results = one.results if one.results or one.is_list else (None,)
-        set_results(ctx, tables, fork, node, results)
+        set_results(ctx, tables, fork, node, results, one.lost)
         node.is_list = one.is_list
     set_items(ctx, tables, fork, place, one.items)
     for unit, lists in one.lists.items():

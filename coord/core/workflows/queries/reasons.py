@@ -7,7 +7,7 @@ from typing import Final
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
-from coord.core.workflows.data.lost_results import is_lost
+from coord.core.workflows.data.lost_results import LIST_DELETED, is_lost
 from coord.core.workflows.data.results import without_result
 from coord.core.workflows.definitions.graph import SUCCESS
 from coord.core.workflows.state.records import NodeState, Reason, Why, Workflow, WorkflowState
@@ -60,6 +60,11 @@ _TEXTS: Final = {
 def reason_text(reason: Reason) -> str:
     """Return a reason in words; empty if there is none."""
     why, detail = reason
+    if why == Why.NOT_A_LIST and detail.endswith(LIST_DELETED):
+        return (
+            f"the map needs the results of {detail.removesuffix(LIST_DELETED)}, but one was deleted"
+            " with its queue: to compute them again, fork the workflow at that node"
+        )
     return _TEXTS[Why(why)].format(detail).removesuffix(": ")
 
 

@@ -153,9 +153,17 @@ def hold_input(change: Change, workflow: Workflow) -> None:
 
 
 def set_results(
-    ctx: Context, tables: FlowTables, workflow: Workflow, node: FlowNode, results: Results | None
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    node: FlowNode,
+    results: Results | None,
+    lost: bytes = b"",
 ) -> None:
-    """Replace the results that a node, which comes from `edit`, holds itself."""
+    """Replace the results that a node, which comes from `edit`, holds itself. `lost`: see
+    `FlowNode.lost_results`."""
+    if results is not None or node.tasks is None:
+        node.lost_results = lost
     drop_values(ctx, workflow, _in_node(node))
     tables.size += results_size(results) - results_size(node.results)
     node.results = results and _changed_results(holder(ctx), workflow.name[0], results)

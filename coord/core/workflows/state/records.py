@@ -328,7 +328,7 @@ class FlowNode:
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
     lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
-    lost_results: bytes = b""  # and one of the units whose results were deleted
+    lost_results: bytes = b""  # a bitmap of the results that were deleted; from level 10 on
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
@@ -341,7 +341,7 @@ class FlowNode:
         return _has_bit(self.lost, unit)
 
     def has_lost_result(self, unit: int) -> bool:
-        """Return whether a map has recorded the deletion of one of its results."""
+        """Return whether a node has recorded the deletion of one of its results."""
         return _has_bit(self.lost_results, unit)
 
     def mark_lost(self, unit: int) -> None:

@@ -1,0 +1,264 @@
+"""Results are deleted with their queue while a workflow needs them. Each test also runs on a node
+that was restored after the deletion."""
+
+import pytest
+
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.flows import Commit
+from coord.core.tasks.records import serial_of
+from coord.core.workflows.data.lost_results import input_warnings, is_task_deleted
+from coord.core.workflows.operations.control import ControlWorkflow, WorkflowControl
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.redrive import RedriveWorkflow
+from coord.core.workflows.state.records import WorkflowState
+from coord.core.workflows.state.tables import flow_tables
+from tests.support.workflow_replicas import Nodes
+
+
+def test_a_map_over_deleted_results_fails():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=m", "gate/<a", "b/<gate+a/map=a.")
+    nodes.complete("q", items=2)
+    nodes.complete("m")
+    nodes.delete("m")
+
+    nodes.add_restored_node()
+    nodes.complete("q")
+    assert nodes.workflow.state is WorkflowState.FAILED
+
+
+def test_a_task_that_the_deletion_has_cancelled_is_not_taken_for_a_deleted_result():
+    nodes = Nodes()
+    tolerant = ["a/<plan/map=plan:10:1000/queue=a", "b/<a/map=a.:1:1000/queue=b"]
+    nodes.start("plan", *tolerant, "c/<b/map=b./queue=c")
+    nodes.complete("q", items=3)
+    first, *others = nodes.claim("a")
+    nodes.fail([first])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others]))
+    nodes.delete("b")  # this cancels the task of the second item
+
+    nodes.add_restored_node()
+    nodes.complete("b")
+    nodes.complete("c")
+    assert nodes.workflow.state is WorkflowState.COMPLETED
+
+
+@pytest.mark.parametrize(("completed", "ending"), [(0, "COMPLETED"), (1, "FAILED")])
+@pytest.mark.parametrize("reader", ["map=a.", "map=a*"], ids=["results", "flattened"])
+def test_a_map_after_a_failed_one_fails_only_if_a_result_was_deleted(completed, ending, reader):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", f"b/<a*/{reader}/queue=b")
+    nodes.complete("q", items=2)
+    for task in nodes.claim("a")[:completed]:
+        nodes.run(CompleteTasks([CompleteItem(*task, b"[1]")]))
+    nodes.delete("a")
+
+    nodes.add_restored_node()
+    nodes.finish_chores()
+    assert nodes.workflow.state.name == ending
+
+
+@pytest.mark.parametrize("deleted", ["b", "other"])
+def test_items_without_tasks_neither_hide_deleted_results_nor_count_as_such(deleted):
+    nodes = Nodes()
+    maps = ["a/<plan/map=plan:10:1000/queue=a", "b/<a/map=a./queue=b"]
+    nodes.start("plan", "other/queue=other", *maps, "gate/<b", "c/<gate+b/map=b./queue=c")
+    nodes.complete("other")
+    nodes.complete("q", items=5)
+    first, *middle, last = nodes.claim("a")
+    nodes.fail([first, last])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in middle]))
+    nodes.complete("b")
+    nodes.delete(deleted)
+
+    nodes.add_restored_node()
+    nodes.complete("q")
+    outcome = nodes.workflow.state.name, len(nodes.claim("c"))
+    assert outcome == (("FAILED", 0) if deleted == "b" else ("RUNNING", 3))
+
+
+@pytest.mark.parametrize(("level", "ending"), [(9, "COMPLETED"), (10, "FAILED")])
+@pytest.mark.parametrize("reader", ["map=a.:1", "map=a*:1"], ids=["results", "flattened"])
+def test_a_map_over_deleted_results_of_added_nodes_fails(level, ending, reader):
+    nodes = Nodes(level)
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "gate/<a", f"b/<gate+a/{reader}/queue=b")
+    nodes.complete("q", items=2)
+    nodes.add("a", "added/queue=added")
+    nodes.complete("added")
+    nodes.delete("added")
+
+    nodes.add_restored_node()
+    nodes.complete("q")
+    assert nodes.workflow.state.name == ending
+
+
+@pytest.mark.parametrize(("deleted", "is_missed"), [("last", True), ("first", False)])
+def test_the_output_misses_deleted_results_of_added_nodes_also_in_a_fork(deleted, is_missed):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "other/queue=other", output="a")
+    nodes.complete("q", items=2)
+    nodes.add("a", "first/queue=first")
+    nodes.add("first", "last/queue=last")
+    nodes.complete("last")
+    nodes.complete("other")
+    nodes.delete(deleted)
+
+    nodes.add_restored_node()
+    nodes.run(ForkWorkflow("w", "other", "fork"))
+    nodes.complete("other")
+    for name in ("w", "fork"):
+        shown = nodes.shown(name)
+        assert shown.state is WorkflowState.COMPLETED
+        assert ("deleted with its queue" in shown.no_result) == is_missed
+
+
+def test_a_fork_does_not_skip_the_deleted_results_of_a_failed_map():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "gate/<a*", "b/<a*+gate/map=a./queue=b")
+    nodes.complete("q", items=3)
+    *others, last = nodes.claim("a")
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others]))
+    nodes.fail([last])
+    nodes.delete("a")
+    nodes.complete("q")
+
+    nodes.add_restored_node()
+    nodes.run(ForkWorkflow("w", "b", "fork"))
+    assert "the results of a, but one was deleted with its queue" in nodes.shown("fork").error
+
+
+@pytest.mark.parametrize(
+    ("level", "deleted", "ending"),
+    [(9, "k", "RUNNING"), (10, "k", "FAILED"), (10, "other", "RUNNING")],
+)
+@pytest.mark.parametrize("children", ["", "/map=plan"], ids=["one child", "a map of them"])
+@pytest.mark.parametrize("output", ["", "/map=p"], ids=["one result", "a list"])
+def test_a_map_misses_the_deleted_output_of_a_child(level, deleted, ending, children, output):
+    nodes = Nodes(level)
+    nodes.define("kid", "p/queue=p", f"k/<p{output}/queue=k", "slow/<k/queue=slow", output="k")
+    reader = ["b/<c/map=c./queue=b", "gate/queue=gate", "other/queue=other"]
+    nodes.start("plan", f"c/<plan{children}/child=kid", *reader)
+    nodes.complete("other")
+    nodes.complete("q", items=2)
+    nodes.complete("p", items=2)
+    nodes.run(CompleteTasks([CompleteItem(*task, b"[1]") for task in nodes.claim("k")]))
+    nodes.delete(deleted)
+
+    nodes.add_restored_node()
+    nodes.complete("slow")
+    assert nodes.shown("w").state.name == ending
+
+
+@pytest.mark.parametrize(("failures", "ending"), [(1, "COMPLETED"), (0, "FAILED")])
+def test_a_zipped_map_does_not_miss_an_item_that_it_skips_anyway(failures, ending):
+    nodes = Nodes()
+    maps = ["a/<plan/map=plan:10:1000/queue=a", "b/<plan/map=plan/queue=b"]
+    nodes.start("plan", *maps, "c/<a+b/map=a.+b.:1/queue=c")
+    nodes.complete("q", items=2)
+    tasks = nodes.claim("a")
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in tasks[: 2 - failures]]))
+    if failures:
+        nodes.fail(tasks[1:])
+    nodes.complete("b")
+    (first,) = nodes.claim("c")
+    nodes.delete("b")
+
+    nodes.add_restored_node()
+    nodes.run(CompleteTasks([CompleteItem(*first, b"1")]))
+    assert nodes.workflow.state.name == ending
+
+
+def test_a_map_does_not_miss_a_result_that_a_later_round_replaces():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "b/<a/map=a./queue=b")
+    nodes.complete("q", items=1)
+    nodes.add("a", "x/queue=x/loop=x.n>3:3")
+    nodes.add("x", "y/queue=y")
+    (task,) = nodes.claim("y")
+    nodes.run(ControlWorkflow("w", WorkflowControl.PAUSE))
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1")]))
+    nodes.delete("y")
+
+    nodes.add_restored_node()
+    nodes.run(ControlWorkflow("w", WorkflowControl.RESUME))
+    (task,) = nodes.claim("x")
+    nodes.run(CompleteTasks([CompleteItem(*task, b"42", None, Commit((("n", 5),)))]))
+    nodes.complete("b")
+    assert nodes.workflow.state is WorkflowState.COMPLETED
+
+
+def test_a_compensation_warns_of_the_deleted_result_of_an_added_node():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a/undo=u", "last/<a")
+    nodes.complete("q", items=1)
+    nodes.add("a", "x/queue=x")
+    nodes.complete("x")
+    nodes.delete("x")
+
+    nodes.add_restored_node()
+    nodes.fail(nodes.claim("q"))
+    ((task_id, _),) = nodes.claim("u")
+    state = nodes.machines[-1].state
+    _, place, unit = state.tasks[serial_of(task_id)].flow
+    (warning,) = input_warnings(flow_tables(state), nodes.workflow, place, unit)
+    assert "its compensation gets an empty input" in warning
+
+
+def test_a_redrive_does_not_take_a_deleted_task_for_an_item_that_needed_none():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=m", "b/<a/map=a./queue=m")
+    nodes.complete("q", items=1)
+    nodes.complete("m")
+    nodes.fail(nodes.claim("m"))
+    nodes.delete("m")
+
+    nodes.add_restored_node()
+    nodes.do(RedriveWorkflow("w"), nodes.first)
+    nodes.finish_chores()
+    assert nodes.workflow.state is WorkflowState.FAILED
+
+
+def test_a_map_fails_if_the_first_item_of_its_source_was_deleted_while_it_ran():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan:1:1000/queue=a", "b/<a/map=a./queue=b")
+    nodes.complete("q", items=3)
+    nodes.claim("a")
+    nodes.delete("a")
+
+    nodes.add_restored_node()
+    for _ in range(2):
+        nodes.complete("a")
+    assert nodes.workflow.state is WorkflowState.FAILED
+
+
+def test_a_deleted_map_does_not_count_as_undone_although_its_items_are_gone_too():
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=m", "b/<a/map=a./queue=m/undo=u", "last/<b")
+    nodes.complete("q", items=2)
+    nodes.complete("m")
+    nodes.complete("m")
+    nodes.delete("m")
+
+    nodes.add_restored_node()
+    nodes.fail(nodes.claim("q"))
+    state = nodes.machines[-1].state
+    assert "COMPENSATION_FAILED" in [one.state.name for one in flow_tables(state).nodes.values()]
+
+
+def test_a_map_tells_its_deleted_task_from_items_that_never_had_one():
+    nodes = Nodes()
+    tolerant = ["a/<plan/map=plan:20:1000/queue=a", "b/<a/map=a.:1:1000/queue=b"]
+    nodes.start("plan", *tolerant, "last/<b")
+    nodes.complete("q", items=11)
+    first, *others = nodes.claim("a")
+    nodes.fail([first, *others[:8]])
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in others[8:]]))
+    nodes.delete("b")  # this cancels the task of the tenth item
+
+    nodes.add_restored_node()
+    nodes.complete("b")
+    for machine in nodes.machines:
+        tables = flow_tables(machine.state)
+        (workflow,) = tables.workflows.values()
+        place = tables.graph(workflow).places["b"]
+        assert [unit for unit in range(11) if is_task_deleted(tables, workflow, place, unit)] == [9]
