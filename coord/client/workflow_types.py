@@ -145,7 +145,7 @@ class Workflow:
     queued: bool = False  # waiting for its concurrency key
     blocks_key: bool = False  # it failed, and blocks other workflows with its key
     version: str = ""  # the application version that it is pinned to, if any
-    no_result: str = ""  # set if it completed but its output node did not succeed; says why
+    no_result: str = ""  # why a completed workflow has none: its output failed or was deleted
     input: bytes = b""  # its input; set only by `Workflows.get`
     forked_from: str = ""  # for a fork, the ID of the source workflow
     forked_at: str = ""  # for a fork, the node at which it was forked

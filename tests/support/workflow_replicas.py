@@ -37,9 +37,9 @@ class Nodes(Replicas):
         tasks = self.claim(queue)
         self.run(CompleteTasks([CompleteItem(*task, b"1", None, commit) for task in tasks]))
 
-    def add(self, queue, node):
-        """Complete the tasks of a queue, each of which adds a node."""
-        adds = Commit(children=(node_of(node),))
+    def add(self, queue, *nodes):
+        """Complete the tasks of a queue, each of which adds these nodes."""
+        adds = Commit(children=tuple(map(node_of, nodes)))
         tasks = self.claim(queue)
         self.run(CompleteTasks([CompleteItem(*task, b"1", None, adds) for task in tasks]))
 

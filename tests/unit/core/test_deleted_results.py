@@ -3,11 +3,17 @@ that was restored after the deletion."""
 
 import pytest
 
+from coord.core.erasure.commands import Erase
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.data.lost_results import input_warnings, is_task_deleted
-from coord.core.workflows.operations.control import ControlWorkflow, WorkflowControl
+from coord.core.workflows.operations.control import (
+    ControlNode,
+    ControlWorkflow,
+    NodeControl,
+    WorkflowControl,
+)
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.state.records import WorkflowState
@@ -124,7 +130,7 @@ def test_a_fork_does_not_skip_the_deleted_results_of_a_failed_map():
 
     nodes.add_restored_node()
     nodes.run(ForkWorkflow("w", "b", "fork"))
-    assert "the results of a, but one was deleted with its queue" in nodes.shown("fork").error
+    assert "the results of a, but at least one was deleted" in nodes.shown("fork").error
 
 
 @pytest.mark.parametrize(
@@ -168,23 +174,81 @@ def test_a_zipped_map_does_not_miss_an_item_that_it_skips_anyway(failures, endin
     assert nodes.workflow.state.name == ending
 
 
-def test_a_map_does_not_miss_a_result_that_a_later_round_replaces():
+@pytest.mark.parametrize("is_redriven", [False, True])
+def test_a_map_does_not_miss_a_result_that_a_later_round_replaces(is_redriven):
     nodes = Nodes()
-    nodes.start("plan", "a/<plan/map=plan/queue=a", "b/<a/map=a./queue=b")
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "b/<a/map=a./queue=b", "other/queue=other")
+    (other,) = nodes.claim("other")
     nodes.complete("q", items=1)
     nodes.add("a", "x/queue=x/loop=x.n>3:3")
     nodes.add("x", "y/queue=y")
     (task,) = nodes.claim("y")
     nodes.run(ControlWorkflow("w", WorkflowControl.PAUSE))
     nodes.run(CompleteTasks([CompleteItem(*task, b"1")]))
+    if is_redriven:
+        nodes.fail([other])
     nodes.delete("y")
 
     nodes.add_restored_node()
-    nodes.run(ControlWorkflow("w", WorkflowControl.RESUME))
+    if is_redriven:
+        nodes.run(RedriveWorkflow("w"))
+        (other,) = nodes.claim("other")
+    else:
+        nodes.run(ControlWorkflow("w", WorkflowControl.RESUME))
+    nodes.run(CompleteTasks([CompleteItem(*other, b"1")]))
     (task,) = nodes.claim("x")
     nodes.run(CompleteTasks([CompleteItem(*task, b"42", None, Commit((("n", 5),)))]))
     nodes.complete("b")
     assert nodes.workflow.state is WorkflowState.COMPLETED
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_result_that_is_deleted_while_its_added_node_is_open(is_replaced):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", output="a")
+    nodes.complete("q", items=1)
+    nodes.add("a", "x/queue=x")
+    nodes.add("x", "y/queue=y", "z/queue=y")
+    nodes.delete("x")
+
+    nodes.add_restored_node()
+    if is_replaced:
+        nodes.run(ControlNode("w", "a/0/x", NodeControl.COMPLETE, result=b"42"))
+    else:
+        nodes.complete("y")
+    shown = nodes.shown("w")
+    assert (shown.state, bool(shown.no_result)) == (WorkflowState.COMPLETED, not is_replaced)
+
+
+def test_the_output_misses_the_deleted_output_of_an_added_child():
+    nodes = Nodes()
+    nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")
+    nodes.start("plan", "a/<plan/map=plan/queue=a", output="a")
+    nodes.complete("q", items=2)
+    nodes.add("a", "x/child=kid")
+    nodes.complete("k")
+    nodes.delete("k")
+
+    nodes.add_restored_node()
+    nodes.complete("slow")
+    assert "deleted with its queue" in nodes.shown("w").no_result
+
+
+@pytest.mark.parametrize("adds", [False, True])
+def test_an_erased_result_does_not_withhold_the_others(adds):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", output="a")
+    nodes.complete("q", items=3)
+    if adds:
+        nodes.add("a", "x/queue=a")
+    tasks = nodes.claim("a")
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1") for task in tasks]))
+    middle = serial_of(tasks[1][0])
+    nodes.run(Erase("remove", "tasks", (str(middle),)))
+
+    nodes.add_restored_node()
+    assert middle not in nodes.machines[-1].state.tasks
+    assert not nodes.shown("w").no_result
 
 
 def test_a_compensation_warns_of_the_deleted_result_of_an_added_node():

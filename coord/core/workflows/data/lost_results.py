@@ -29,25 +29,33 @@ LIST_DELETED: Final = " (deleted with its queue)"
 
 
 def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
-    """Record a deleted task in its map, or in the map whose task has added its node."""
+    """Record a deleted task in its map, or in the map whose task has added its node. A result
+    counts as lost only if its queue is being deleted, not if somebody has erased it."""
     assert task.flow is not None
     serial, place, unit = task.flow
     node, graph = tables.nodes.get((serial, place)), tables.graph(workflow)
+    loses_result = task.state is COMPLETED and tables.tasks.queues[task.queue].deleting
     if node is not None and node.tasks is not None:
         node = tables.nodes.edit((serial, place))
         node.mark_lost(unit)
-        if task.state is COMPLETED and node.results is None:
+        if loses_result and node.results is None:
             node.mark_result_lost(unit)
+    elif loses_result:
+        while place != NO_NODE and place not in graph.units:
+            place = graph.parents[place]
+        if place != NO_NODE:
+            check_added_result(tables, workflow, graph.parents[place], graph.units[place])
+
+
+def check_added_result(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> None:
+    """Record if a map has lost the result that it takes from the nodes that one of its tasks has
+    added. Until the last of these is done, that result may still be replaced."""
+    tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
+    last, key = tables.nodes.get((workflow.serial, tail)), (workflow.serial, place)
+    if last is None or last.state is not NodeState.DONE or has_list(tables, workflow, tail):
         return
-    while (parent := graph.parents[place]) != NO_NODE:
-        node = tables.nodes.get((serial, place))
-        if graph.nodes[place].loop is not None and node and node.state is not NodeState.DONE:
-            return  # a later round may replace the result
-        if place in graph.units:
-            if is_unit_lost(tables, workflow, parent, graph.units[place]):
-                tables.nodes.edit((serial, parent)).mark_result_lost(graph.units[place])
-            return
-        place = parent
+    if tables.nodes[key].results is None and is_lost(tables, workflow, tail):
+        tables.nodes.edit(key).mark_result_lost(unit)
 
 
 def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> list[str]:
@@ -103,8 +111,8 @@ def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int)
 
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
-    """Return whether a node's results were deleted with their queue. A map's tasks share a queue,
-    so the first and last ones stand for all, unless `FlowNode.lost_results` knows better."""
+    """Return whether a node's results were deleted with their queue. Below level 10, no loss is
+    recorded. A map's tasks share a queue, so it is enough to look for the first and last ones."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE:
@@ -124,18 +132,9 @@ def lost_results_of(tables: FlowTables, workflow: Workflow, place: int) -> bytes
 
 
 def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
-    """Return whether one result of a map was deleted: with its task, or with that of a node that
-    the task has added."""
-    place = source_of(tables, workflow, place)
-    node = tables.nodes.get((workflow.serial, place))
-    if node is None:
-        return False
-    if node.has_lost_result(unit):
-        return True
-    tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
-    if tail == NO_NODE or node.results is not None or has_list(tables, workflow, tail):
-        return False
-    return is_lost(tables, workflow, tail)
+    """Return whether one of a node's results is recorded as deleted."""
+    node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
+    return node is not None and node.has_lost_result(unit)
 
 
 def lost_list(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> MapList | None:

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
@@ -335,8 +334,7 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
         unit, end = len(node.tasks), min(node.next + batch, node.total)
         items = rows_between(tables, workflow, place, node.next, end)
         steps += 1
-        may_be_lost = None in items and ctx.level >= EXACT_RESTORE_LEVEL
-        if may_be_lost and (source := lost_list(tables, workflow, place, unit)):
+        if None in items and (source := lost_list(tables, workflow, place, unit)):
             decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))
             break
         refused = _begin_unit(ctx, tables, workflow, place, node, unit, items)

@@ -12,7 +12,6 @@ from typing import Final
 
 from coord.common.pointers import MARK
 from coord.core.base.context import Context
-from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
@@ -225,7 +224,7 @@ def _flattened(
         elif result is not None:
             later = results_of(tables, workflow, place, unit + 1, _READ_AHEAD)
             raise _NotAtHandError([result], [one for _, one in later if one is not None])
-        elif ctx.level >= EXACT_RESTORE_LEVEL and is_unit_lost(tables, workflow, place, unit):
+        elif is_unit_lost(tables, workflow, place, unit):
             raise _UnusableError(*deletion_of(source))
     return tuple(found), 0
 

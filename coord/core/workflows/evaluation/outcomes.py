@@ -8,7 +8,6 @@ from enum import IntEnum
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.journal.state import EntryState
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
@@ -73,7 +72,7 @@ def task_ended(ctx: Context, tables: FlowTables, task: Task, by: By) -> None:
         by = _holder_of(task) if by is ITSELF else by
         if spec.compensate is not None and trace_of(tables, task.serial) is not Trace.NOTHING:
             node.committed = ctx.revision
-        _fail_if_item_was_deleted(ctx, tables, workflow, node, task)
+        _fail_if_item_was_deleted(tables, workflow, node, task)
     if _asks(workflow, node, task):
         node.asks += 1
         node.task = task.serial
@@ -167,12 +166,12 @@ def _unit_ended(
 
 
 def _fail_if_item_was_deleted(
-    ctx: Context, tables: FlowTables, workflow: Workflow, node: FlowNode, task: Task
+    tables: FlowTables, workflow: Workflow, node: FlowNode, task: Task
 ) -> None:
     """Neither a map's tolerance nor an operator's retry makes up for an item that is gone."""
     assert task.flow is not None
     _, place, unit = task.flow
-    if ctx.level < EXACT_RESTORE_LEVEL or node.goal or ITEM_DELETED not in task.last_error:
+    if node.goal or ITEM_DELETED not in task.last_error:
         return
     if source := lost_list(tables, workflow, place, unit):
         decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))

@@ -62,8 +62,8 @@ def reason_text(reason: Reason) -> str:
     why, detail = reason
     if why == Why.NOT_A_LIST and detail.endswith(LIST_DELETED):
         return (
-            f"the map needs the results of {detail.removesuffix(LIST_DELETED)}, but one was deleted"
-            " with its queue: to compute them again, fork the workflow at that node"
+            f"the map needs the results of {detail.removesuffix(LIST_DELETED)}, but at least one"
+            " was deleted with its queue: to compute them again, fork the workflow at that node"
         )
     return _TEXTS[Why(why)].format(detail).removesuffix(": ")
 
