@@ -18,6 +18,7 @@ from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import flow_tables
+from tests.support.core_workflows import node_of
 from tests.support.workflow_replicas import Nodes
 
 
@@ -172,6 +173,25 @@ def test_a_zipped_map_does_not_miss_an_item_that_it_skips_anyway(failures, endin
     nodes.add_restored_node()
     nodes.run(CompleteTasks([CompleteItem(*first, b"1")]))
     assert nodes.workflow.state.name == ending
+
+
+def test_a_zipped_map_opens_although_an_item_that_it_skips_was_deleted():
+    nodes = Nodes()
+    maps = ["a/<plan/map=plan:10:1000/queue=a", "b/<plan/map=plan/queue=b"]
+    nodes.start("plan", *maps, "c/<a+b/map=a.+b./queue=c")
+    nodes.complete("q", items=2)
+    first, second = nodes.claim("b")
+    adds = Commit(children=(node_of("x/queue=x"),))
+    nodes.run(CompleteTasks([CompleteItem(*first, b"1"), CompleteItem(*second, b"1", None, adds)]))
+    nodes.complete("x")
+    nodes.delete("x")
+
+    nodes.add_restored_node()
+    first, second = nodes.claim("a")
+    nodes.run(CompleteTasks([CompleteItem(*first, b"1")]))
+    nodes.fail([second])
+    nodes.complete("c")
+    assert nodes.workflow.state is WorkflowState.COMPLETED
 
 
 @pytest.mark.parametrize("is_redriven", [False, True])

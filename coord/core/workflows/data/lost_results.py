@@ -111,14 +111,20 @@ def _is_child_without_result(tables: FlowTables, workflow: Workflow, place: int)
 
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
-    """Return whether a node's results were deleted with their queue. Below level 10, no loss is
-    recorded. A map's tasks share a queue, so it is enough to look for the first and last ones."""
+    """Return whether any of a node's results were deleted with their queue."""
+    node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
+    if node is not None and node.state is NodeState.DONE and node.lost_results:
+        return True
+    return are_tasks_deleted(tables, workflow, place)
+
+
+def are_tasks_deleted(tables: FlowTables, workflow: Workflow, place: int) -> bool:
+    """Return whether the tasks that hold a node's results were deleted. A map's tasks share a
+    queue, so the first and last ones stand for all."""
     place = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, place))
     if node is None or node.state is not NodeState.DONE:
         return False
-    if node.lost_results:
-        return True
     units = (0, len(node.tasks) - 1) if node.tasks else (0,)
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)
 

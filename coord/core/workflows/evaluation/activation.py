@@ -334,7 +334,7 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
         unit, end = len(node.tasks), min(node.next + batch, node.total)
         items = rows_between(tables, workflow, place, node.next, end)
         steps += 1
-        if None in items and (source := lost_list(tables, workflow, place, unit)):
+        if source := lost_list(tables, workflow, place, unit):
             decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))
             break
         refused = _begin_unit(ctx, tables, workflow, place, node, unit, items)

@@ -18,6 +18,7 @@ from coord.core.workflows.data.json_text import elements_of, is_list, is_null, v
 from coord.core.workflows.data.lost_results import (
     LIST_DELETED,
     LOST_RESULTS_LEVEL,
+    are_tasks_deleted,
     is_lost,
     is_unit_lost,
 )
@@ -96,6 +97,8 @@ def _was_deleted(ctx: Context, tables: FlowTables, workflow: Workflow, source: M
         for owner in (place, source_of(tables, workflow, place)):
             if (workflow.serial, owner) in tables.items:
                 return False
+    if has_list(tables, workflow, place):  # a single lost item fails the map only if it is needed
+        return are_tasks_deleted(tables, workflow, place)
     return is_lost(tables, workflow, place)
 
 
@@ -211,6 +214,8 @@ def _flattened(
     for unit in range(first, result_count(tables, workflow, place)):
         if unit > first and ctx.steps_left <= 0:
             return tuple(found), unit
+        if is_unit_lost(tables, workflow, place, unit):
+            raise _UnusableError(*deletion_of(source))
         ((index, result),) = results_of(tables, workflow, place, unit, 1)
         committed = tables.lists.get((workflow.serial, place, unit))
         ctx.steps_left -= 1
@@ -224,8 +229,6 @@ def _flattened(
         elif result is not None:
             later = results_of(tables, workflow, place, unit + 1, _READ_AHEAD)
             raise _NotAtHandError([result], [one for _, one in later if one is not None])
-        elif is_unit_lost(tables, workflow, place, unit):
-            raise _UnusableError(*deletion_of(source))
     return tuple(found), 0
 
 
