@@ -78,14 +78,16 @@ class Pending(Generic[Request, Result]):
         waiting = self._answers.get(number)
         if waiting is None or waiting.done():
             return
-        if number in self.queue and self._is_connected:
-            message = "timed out behind earlier requests, before it was sent"
-            waiting.set_exception(UnavailableError(message, "DEADLINE", retryable=True))
-        elif number in self.queue:
-            waiting.set_exception(never_sent())
-        else:
+        if number not in self.queue:
             message = "timed out waiting for a response"
             waiting.set_exception(DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True))
+            return
+        self.drop(number)  # now, because the writer may run before the caller does
+        if self._is_connected:
+            message = "timed out behind earlier requests, before it was sent"
+            waiting.set_exception(UnavailableError(message, "DEADLINE", retryable=True))
+        else:
+            waiting.set_exception(never_sent())
 
 
 def never_sent() -> CoordError:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 
@@ -13,6 +14,8 @@ from coord.client.transport.errors import (
     UnavailableError,
 )
 from coord.client.transport.pending import Pending
+from coord.client.transport.stream import CallStream
+from coord.pb.stream_pb2 import CallBatch
 
 
 def written_and_not() -> Pending[str, str]:
@@ -53,3 +56,48 @@ async def test_whoever_gives_up_learns_whether_it_was_written() -> None:
     assert pending.drop(1)
     assert not pending.drop(2)
     assert not pending.drop(2)
+
+
+class SlowChannel:
+    """A channel with one stream, whose writes end only once `is_free` is set."""
+
+    def __init__(self):
+        self.written, self.is_writing, self.is_free = [], asyncio.Event(), asyncio.Event()
+
+    def stream_stream(self, path):
+        return lambda metadata: self
+
+    async def wait_for_connection(self): ...
+
+    def done(self):
+        return False
+
+    def cancel(self): ...
+
+    async def read(self):
+        await asyncio.Event().wait()
+
+    async def write(self, data):
+        batch = CallBatch.FromString(data)
+        self.written += [*(call.request for call in batch.calls), *batch.cancelled]
+        self.is_writing.set()
+        await self.is_free.wait()
+
+
+async def test_a_call_that_has_failed_as_never_sent_is_not_sent_afterwards():
+    channel = SlowChannel()
+    stream = CallStream(channel)
+    first = asyncio.create_task(stream.call("/m", b"first", 60, ()))
+    await channel.is_writing.wait()
+
+    # A stalled loop frees the writer and meets the deadline in the same turn.
+    loop = asyncio.get_running_loop()
+    loop.call_later(0.001, channel.is_free.set)
+    loop.call_soon(time.sleep, 0.02)
+    with pytest.raises(UnavailableError):
+        await stream.call("/m", b"second", 0.01, ())
+
+    await asyncio.sleep(0)
+    assert channel.written == [b"first"]
+    first.cancel()
+    await stream.close(OutcomeUnknownError("closed", "OUTCOME_UNKNOWN"))

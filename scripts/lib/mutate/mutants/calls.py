@@ -124,4 +124,11 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "unsent.copy()",
         "tests/unit/client/test_pending.py",
     ),
+    mutant(
+        "request-sent-after-it-failed",
+        "coord/client/transport/pending.py",
+        "self.drop(number)  # now, because the writer may run before the caller does",
+        "pass",
+        "tests/unit/client/test_pending.py",
+    ),
 )
