@@ -28,6 +28,27 @@ if not {{"--collect-only", "compileall"}} & set(sys.argv):
     open(f"running-{{os.getpid()}}", "w").close()
     time.sleep(600)
 """
+# The first group outlasts the others, and makes the script's next process take the id of `units`.
+REUSING_AN_ID = f"""#!{sys.executable} -S
+import os, sys, time
+from pathlib import Path
+counter, units = Path("/proc/sys/kernel/ns_last_pid"), Path("units")
+def until(condition):
+    while not condition():
+        time.sleep(0.01)
+if "tests" in sys.argv:
+    units.symlink_to(str(os.getpid()))
+    sys.exit(int(os.environ["STATUS"]))
+if "tests/e2e" in sys.argv:
+    until(units.is_symlink)
+    pid = int(os.readlink(units))
+    until(lambda: not os.path.exists(f"/proc/{{pid}}"))
+    last = int(counter.read_text())
+    until(lambda: int(counter.read_text()) > last + 10)
+    counter.write_text(str(pid - 1))
+    until(lambda: int(counter.read_text()) > pid)
+"""
+OWN_PROCESS_IDS = ["unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"]
 
 
 @pytest.fixture
@@ -88,6 +109,22 @@ def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str
 
 def test_the_last_line_adds_up_all_groups(clone):
     assert run(clone).stdout.splitlines()[-1].startswith("test: 60 passed, 6 skipped in ")
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_group_keeps_its_status_when_its_process_id_is_reused(clone: Path, status: int) -> None:
+    probe = [*OWN_PROCESS_IDS, "sh", "-c", "echo 9 > /proc/sys/kernel/ns_last_pid"]
+    if not shutil.which("unshare") or subprocess.call(probe, stderr=subprocess.DEVNULL):
+        pytest.skip("needs a PID namespace")
+    (clone / ".venv" / "bin" / "python").write_text(REUSING_AN_ID)
+    done = subprocess.run(
+        [*OWN_PROCESS_IDS, clone / "scripts" / "test"],
+        env={"PATH": os.environ["PATH"], "STATUS": str(status)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (status, "")
 
 
 async def test_sigterm_interrupts_every_group(clone: Path) -> None:
