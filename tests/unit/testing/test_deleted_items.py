@@ -1,9 +1,11 @@
-"""A map works on the results of another one, whose queue is deleted before it has finished."""
+"""A queue is deleted while a map, or a parent workflow, still needs the results of its tasks."""
+
+from contextlib import suppress
 
 import pytest
 
-from agentnode import Agent, PermanentError
-from coord.client import WorkflowFailedError
+from agentnode import Agent, Context, PermanentError
+from coord.client import NotFoundError, WorkflowFailedError
 
 ORDERS = [1, 2, 3, 4, 5]
 
@@ -48,7 +50,9 @@ async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, asks=
 )
 async def test_the_map_fails_instead_of_skipping_items(cluster, paid, options, first, tolerate):
     run = await start(cluster, paid, deletes_at=1, tolerate=tolerate, **options)
-    with pytest.raises(WorkflowFailedError, match=r"price.*deleted with its queue.*fork"):
+    with pytest.raises(
+        WorkflowFailedError, match=r"price.*deleted with its queue.*fork.*side effects"
+    ):
         await run.result()
     assert paid == [first]
 
@@ -74,3 +78,64 @@ async def test_a_fork_at_the_deleted_node_computes_the_items_again(cluster, paid
     fork = await cluster.client.workflows.fork(run.workflow_id, "price")
     await cluster.client.workflows.wait(fork.workflow_id)
     assert paid == [1, *ORDERS]
+
+
+async def start_mailing(cluster, route, receipt):
+    """Start a workflow whose result is a copy of what `send` has returned."""
+    agent = Agent()
+
+    @agent.task()
+    async def orders() -> list[int]:
+        return [1, 2]
+
+    @agent.task(queue="mail")
+    async def send(order: int = 0) -> str | None:
+        return receipt
+
+    @agent.task()
+    async def delegate(ctx: Context, order: int):
+        ctx.spawn(send, order)
+
+    @agent.task()
+    async def tidy() -> None:
+        with suppress(NotFoundError):
+            await cluster.client.queues.delete("mail")
+
+    def then_tidy(node):
+        tidy.node().after(node)
+        return node
+
+    @agent.workflow()
+    def one(order: int = 0):
+        return then_tidy(send.node())
+
+    @agent.workflow()
+    def many():
+        return then_tidy(send.map(orders.node()))
+
+    @agent.workflow()
+    def parent():
+        if route in ("added", "fork"):
+            return then_tidy(delegate.map(orders.node()))
+        if route == "map of children":
+            return one.map([1, 2], window=1)
+        return one.node() if route == "child" else many.node()
+
+    cluster.work(agent, slots=1)
+    return await parent.start()
+
+
+@pytest.mark.parametrize("receipt", [None, "sent"])
+@pytest.mark.parametrize("route", ["child", "map of children", "map in a child", "fork", "added"])
+async def test_result_raises_only_if_the_deletion_has_changed_it(cluster, route, receipt):
+    run = await start_mailing(cluster, route, receipt)
+    if route == "fork":
+        await cluster.client.workflows.wait(run.workflow_id)
+        run = await run.fork("tidy")
+    if receipt or route not in ("child", "map of children"):  # a list would lose its entries
+        with pytest.raises(WorkflowFailedError, match="deleted with its queue"):
+            await run.result()
+    elif route == "child":
+        assert await run.result() is None
+    else:
+        assert list(await run.result()) == [None, None]

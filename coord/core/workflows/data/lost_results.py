@@ -27,9 +27,14 @@ for it, so it must not change."""
 LIST_DELETED: Final = " (deleted with its queue)"
 """Follows the name of the list in the stored reason of a map that has lost it."""
 
+FORK_REPEATS: Final = "The fork runs all later nodes again, so their side effects are repeated"
+"""Follows the advice to compute a lost result again in a fork."""
+
+_EMPTY: Final = (b"", b"null")
+
 
 def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
-    """Record a deleted task in its map, or in the map whose task has added its node. A result
+    """Record a deleted task in its node, and in the map whose task has added its node. A result
     counts as lost only if its queue is being deleted, not if somebody has erased it."""
     assert task.flow is not None
     serial, place, unit = task.flow
@@ -40,7 +45,10 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
         node.mark_lost(unit)
         if loses_result and node.results is None:
             node.mark_result_lost(unit)
-    elif loses_result:
+        return
+    if node is not None and node.task == task.serial:
+        tables.nodes.edit((serial, place)).lost_data = task.result not in _EMPTY
+    if loses_result:
         while place != NO_NODE and place not in graph.units:
             place = graph.parents[place]
         if place != NO_NODE:
@@ -79,7 +87,8 @@ def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int
         if is_lost(tables, workflow, graph.places[name]):
             return [
                 f"the results of node {name!r} were deleted with their queue, so this task reads"
-                " them as missing. To compute them again, fork the workflow at that node"
+                " them as missing. To compute them again, fork the workflow at that node."
+                f" {FORK_REPEATS}"
             ]
         if _is_child_without_result(tables, workflow, graph.places[name]):
             return [
@@ -130,11 +139,14 @@ def are_tasks_deleted(tables: FlowTables, workflow: Workflow, place: int) -> boo
 
 
 def lost_results_of(tables: FlowTables, workflow: Workflow, place: int) -> bytes:
-    """Return the `FlowNode.lost_results` for a copy of a node's results."""
+    """Return the `FlowNode.lost_results` for a copy of a node's results. A single result that was
+    empty reads the same without its task, whereas a list would lose an entry."""
     node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
-    if node is not None and (node.lost_results or node.tasks is not None):
-        return node.lost_results
-    return b"\1" if is_lost(tables, workflow, place) else b""
+    if node is None:
+        return b""
+    if node.lost_data and are_tasks_deleted(tables, workflow, place):
+        return b"\1"
+    return node.lost_results
 
 
 def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:

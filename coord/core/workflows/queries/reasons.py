@@ -7,7 +7,7 @@ from typing import Final
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
-from coord.core.workflows.data.lost_results import LIST_DELETED, is_lost
+from coord.core.workflows.data.lost_results import FORK_REPEATS, LIST_DELETED, is_lost
 from coord.core.workflows.data.results import without_result
 from coord.core.workflows.definitions.graph import SUCCESS
 from coord.core.workflows.state.records import NodeState, Reason, Why, Workflow, WorkflowState
@@ -63,7 +63,8 @@ def reason_text(reason: Reason) -> str:
     if why == Why.NOT_A_LIST and detail.endswith(LIST_DELETED):
         return (
             f"the map needs the results of {detail.removesuffix(LIST_DELETED)}, but at least one"
-            " was deleted with its queue: to compute them again, fork the workflow at that node"
+            " was deleted with its queue: to compute them again, fork the workflow at that node."
+            f" {FORK_REPEATS}"
         )
     return _TEXTS[Why(why)].format(detail).removesuffix(": ")
 

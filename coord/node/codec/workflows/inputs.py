@@ -17,7 +17,12 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
-from coord.core.workflows.data.lost_results import ITEM_DELETED, input_warnings, lost_list
+from coord.core.workflows.data.lost_results import (
+    FORK_REPEATS,
+    ITEM_DELETED,
+    input_warnings,
+    lost_list,
+)
 from coord.core.workflows.data.results import items_wanted
 from coord.core.workflows.queries.views import workflow_info
 from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
@@ -85,7 +90,7 @@ def check_items(state: State, task: Task | None) -> None:
         return
     tables, (serial, place, unit) = flow_tables(state), task.flow
     if source := lost_list(tables, tables.workflows[serial], place, unit):
-        remedy = f"To compute it again, fork the workflow at node {source.of!r}"
+        remedy = f"To compute it again, fork the workflow at node {source.of!r}. {FORK_REPEATS}"
         raise UnreadableValueError(f"{ITEM_DELETED}. {remedy}", lost=True)
 
 
