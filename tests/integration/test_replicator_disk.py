@@ -24,11 +24,13 @@ class FaultyFileSystem(OsFileSystem):
     def __init__(self) -> None:
         self.full = False
         self.broken = False
+        self.only = ""  # the end of the paths whose syncs fail
 
     def open_append(self, path: str, *, create: bool = False) -> AppendFile:
         if self.full and create:
             raise OSError(errno.ENOSPC, "no space", path)
-        return _FaultyFile(self, super().open_append(path, create=create))
+        file = super().open_append(path, create=create)
+        return _FaultyFile(self, file) if path.endswith(self.only) else file
 
 
 class _FaultyFile:
@@ -125,6 +127,25 @@ async def test_a_failed_sync_stops_the_node_for_good(tmp_path: Path) -> None:
         fs.broken = False
         with pytest.raises(ReplicationError):
             leader.propose(b"no more")
+
+
+async def test_a_failed_sync_of_the_peers_file_stops_the_node_and_its_next_start(tmp_path) -> None:
+    fs = FaultyFileSystem()
+    fs.only = "peers.tmp"
+    async with RealCluster(tmp_path, file_systems={"n1": fs}) as cluster:
+        await cluster.propose(b"before")
+        fs.broken = True
+        await cluster.stop("n2")
+        await cluster.start("n2")
+        await eventually(lambda: "n1" in cluster.failures)
+        assert isinstance(cluster.failures.pop("n1"), SyncFailedError)
+        await cluster.stop("n1")
+        with pytest.raises(SyncFailedError, match=r"peers\.tmp"):
+            await cluster.start("n1")
+        fs.broken = False
+        await cluster.start("n1")
+        await cluster.propose(b"after")
+        await cluster.converged()
 
 
 async def test_the_others_take_over_when_a_leader_stops_itself(tmp_path: Path) -> None:

@@ -26,6 +26,7 @@ from coord.storage.wal import (
     Vote,
     VoteFile,
     WriteAheadLog,
+    is_failed_sync,
 )
 from coord.storage.wal.recovery import Keep
 
@@ -59,8 +60,11 @@ class OpenStorage:
         if run_id:
             file = self.peer_runs
             file.own = (*file.own, (self.boot.boot_id, run_id))[-MAX_OWN_RUNS:]
-            with contextlib.suppress(StorageError):
+            try:
                 file.store(self.boot.peer_runs)
+            except StorageError as error:
+                if is_failed_sync(error):
+                    raise
 
     def mark_copied(self, why: str) -> None:
         """Make later starts fail. If the mark cannot be written, it is left out."""
@@ -98,9 +102,13 @@ def open_storage(
         storage = _open(
             directory, fs, segment_bytes, reserve_bytes, _first_vote(wall_ms, incarnation), keep
         )
-        storage.note_run(run_id)
     except BaseException:
         directory.close()
+        raise
+    try:
+        storage.note_run(run_id)
+    except BaseException:
+        storage.close()
         raise
     return storage
 

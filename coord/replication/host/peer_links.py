@@ -52,7 +52,7 @@ class PeerLinks:
         self._runs = PeerRuns(
             storage.boot.peer_runs, changed=self._peer_runs_changed, wall_ms=wall_ms
         )
-        self._keeper = RunsKeeper(storage.peer_runs.store, self._known_runs, log)
+        self._keeper = RunsKeeper(storage.peer_runs.store, self._known_runs, failed, log)
         self.transport = PeerTransport(
             config.self_id,
             config.cluster_id,

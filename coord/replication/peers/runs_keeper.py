@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from coord.storage.wal import PeerRun, StorageError
+from coord.storage.wal import PeerRun, StorageError, is_failed_sync
 
 PAUSE_S: Final = 0.2  # between writes, however often peers come and go
 RETRY_S: Final = 5.0
@@ -17,16 +17,19 @@ class RunsKeeper:
     """The task that stores the known runs.
 
     `store(runs)` blocks. It is called in a thread, one call at a time. `known()` returns the runs
-    to store. A failed store is retried, and nothing waits for it."""
+    to store. Nothing waits for a store. After a failed sync, `fatal(error)` stops the node; any
+    other failure is retried."""
 
     def __init__(
         self,
         store: Callable[[Mapping[str, PeerRun]], None],
         known: Callable[[], dict[str, PeerRun]],
+        fatal: Callable[[BaseException], None],
         log: Any,
     ) -> None:
         self._store = store
         self._known = known
+        self._fatal = fatal
         self._log = log
         self._stored = known()
         self._task: asyncio.Task[None] | None = None
@@ -49,7 +52,10 @@ class RunsKeeper:
             try:
                 await asyncio.get_running_loop().run_in_executor(None, self._store, known)
             except StorageError as error:
-                if not failed:
+                if is_failed_sync(error):
+                    self._stopping.set()
+                    self._fatal(error)
+                elif not failed:
                     self._log.warning("peer_runs_not_stored", why=str(error))
                 failed = True
             else:

@@ -11,6 +11,7 @@ from coord.storage.wal.errors import (
     StorageError,
     StorageUnusableError,
     SyncFailedError,
+    is_failed_sync,
 )
 from coord.storage.wal.filesystem import AppendFile, FileLock, FileSystem, OsFileSystem
 from coord.storage.wal.log import DEFAULT_SEGMENT_BYTES, WriteAheadLog
@@ -52,4 +53,5 @@ __all__ = [
     "Vote",
     "VoteFile",
     "WriteAheadLog",
+    "is_failed_sync",
 ]

@@ -74,6 +74,12 @@ class SyncFailedError(StorageError):
         self.advice = advice
 
 
+def is_failed_sync(error: StorageError) -> bool:
+    """Return whether a sync has failed, as opposed to a write or another call. That stops the node
+    even if it can do without the file, because the system may report the error only once."""
+    return isinstance(error, SyncFailedError) and error.operation == "sync"
+
+
 class SnapshotRejectedError(StorageError):
     """A received snapshot is not the announced one. It was dropped; nothing else changed."""
 

@@ -206,7 +206,7 @@ def test_what_is_no_such_file_is_begun_anew(tmp_path: Path, content: bytes) -> N
 async def test_what_is_learnt_is_stored_beside_the_loop_and_tried_again() -> None:
     known: dict[str, PeerRun] = {}
     stored: list[Mapping[str, PeerRun]] = []
-    full = [True]
+    full, fatal = [True], []
 
     def store(runs: Mapping[str, PeerRun]) -> None:
         if full[0]:
@@ -215,7 +215,7 @@ async def test_what_is_learnt_is_stored_beside_the_loop_and_tried_again() -> Non
 
     with structlog.testing.capture_logs() as entries:
         log = structlog.get_logger("test")
-        keeper = RunsKeeper(store, lambda: dict(known), log)
+        keeper = RunsKeeper(store, lambda: dict(known), fatal.append, log)
         known["n2"] = (1, "r")
         keeper.changed()
         await eventually(lambda: any(e["event"] == "peer_runs_not_stored" for e in entries))
@@ -224,13 +224,14 @@ async def test_what_is_learnt_is_stored_beside_the_loop_and_tried_again() -> Non
         await keeper.stop()
     assert stored == [{"n2": (2, "r")}]
     stored.clear()
-    keeper = RunsKeeper(store, lambda: dict(known), log)
+    keeper = RunsKeeper(store, lambda: dict(known), fatal.append, log)
     known["n3"] = (1, "r")
     keeper.changed()
     known["n4"] = (1, "r")
     keeper.changed()
     await eventually(lambda: bool(stored) and "n4" in stored[-1])
     assert len(stored) <= 2
+    assert not fatal
     await keeper.stop()
 
 

@@ -94,6 +94,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _FAILED_SYNCS,
     ),
     mutant(
+        "node-goes-on-after-a-failed-sync-of-its-peers",
+        "coord/replication/peers/runs_keeper.py",
+        "self._fatal(error)",
+        "pass",
+        "tests/integration/test_replicator_disk.py",
+    ),
+    mutant(
         "name-of-a-snapshot-trusted",
         "coord/replication/host/boot.py",
         "            store.confirm(meta)\n",
