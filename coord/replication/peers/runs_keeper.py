@@ -52,11 +52,11 @@ class RunsKeeper:
             try:
                 await asyncio.get_running_loop().run_in_executor(None, self._store, known)
             except StorageError as error:
+                if not failed:
+                    self._log.warning("peer_runs_not_stored", why=str(error.__cause__ or error))
                 if is_failed_sync(error):
                     self._stopping.set()
                     self._fatal(error)
-                elif not failed:
-                    self._log.warning("peer_runs_not_stored", why=str(error))
                 failed = True
             else:
                 self._stored, failed = known, False

@@ -5,6 +5,8 @@ ends the use of the file for good."""
 
 from __future__ import annotations
 
+import errno
+
 REJOIN_ADVICE = (
     "stop this node, move its data directory away, and restart it: it copies the state from the "
     "other nodes automatically and resumes voting when that is safe, which requires all other "
@@ -74,10 +76,13 @@ class SyncFailedError(StorageError):
         self.advice = advice
 
 
-def is_failed_sync(error: StorageError) -> bool:
-    """Return whether a sync has failed, as opposed to a write or another call. That stops the node
-    even if it can do without the file, because the system may report the error only once."""
-    return isinstance(error, SyncFailedError) and error.operation == "sync"
+def is_failed_sync(error: object) -> bool:
+    """Return whether a sync has failed, as opposed to a write or another call. The system may
+    report that only once, so it matters for the whole directory, even if the file does not."""
+    if not isinstance(error, SyncFailedError) or error.operation != "sync":
+        return False
+    # Without a free file descriptor, the sync of a directory has not begun.
+    return getattr(error.__cause__, "errno", None) not in (errno.EMFILE, errno.ENFILE)
 
 
 class SnapshotRejectedError(StorageError):

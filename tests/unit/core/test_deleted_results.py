@@ -3,6 +3,7 @@ that was restored after the deletion."""
 
 import pytest
 
+from coord.core.cluster.commands import RaiseLevel
 from coord.core.erasure.commands import Erase
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.flows import Commit
@@ -238,6 +239,23 @@ def test_a_result_that_is_deleted_while_its_added_node_is_open(is_replaced):
         nodes.complete("y")
     shown = nodes.shown("w")
     assert (shown.state, bool(shown.no_result)) == (WorkflowState.COMPLETED, not is_replaced)
+
+
+@pytest.mark.parametrize(
+    ("level", "result", "is_missed"), [(9, b"1", True), (10, b"1", True), (10, b"null", False)]
+)
+def test_the_output_misses_a_child_s_output_unless_known_to_be_empty(level, result, is_missed):
+    nodes = Nodes(level)
+    nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")
+    nodes.start("c/child=kid", output="c")
+    nodes.run(CompleteTasks([CompleteItem(*task, result) for task in nodes.claim("k")]))
+    nodes.delete("k")
+    if level < 10:
+        nodes.run(RaiseLevel(10))
+
+    nodes.add_restored_node()
+    nodes.complete("slow")
+    assert ("deleted with its queue" in nodes.shown("w").no_result) == is_missed
 
 
 def test_the_output_misses_the_deleted_output_of_an_added_child():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import random
 import shutil
 from collections.abc import Coroutine, Mapping
@@ -233,6 +234,23 @@ async def test_what_is_learnt_is_stored_beside_the_loop_and_tried_again() -> Non
     assert len(stored) <= 2
     assert not fatal
     await keeper.stop()
+
+
+@pytest.mark.parametrize(("code", "is_fatal"), [(errno.EIO, True), (errno.EMFILE, False)])
+async def test_only_a_sync_that_has_begun_stops_the_node(tmp_path: Path, code, is_fatal) -> None:
+    class Failing(OsFileSystem):
+        def fsync_dir(self, path: str) -> None:
+            raise OSError(code, "failed")
+
+    known, fatal = {}, []
+    file = PeerRunsFile(Failing(), str(tmp_path / "peers"))
+    with structlog.testing.capture_logs() as entries:
+        keeper = RunsKeeper(file.store, lambda: dict(known), fatal.append, structlog.get_logger())
+        known["n2"] = (1, "r")
+        keeper.changed()
+        await keeper.stop()
+    assert [entry["why"] for entry in entries] == [f"[Errno {code}] failed"]
+    assert bool(fatal) == is_fatal
 
 
 # Between nodes

@@ -191,6 +191,20 @@ def test_a_broken_disk_ends_the_node(operation: str) -> None:
     assert world.replica.snapshots.latest is None
 
 
+def test_a_failed_sync_ends_the_node_although_the_snapshot_was_cancelled() -> None:
+    world = World()
+
+    def cancel_and_fail(operation, _):
+        if operation != "fsync_dir":
+            return None
+        world.replica.snapshots._taker.cancel()  # as a snapshot from the leader does
+        return OSError(errno.EIO, "broken")
+
+    world.disk.fault = cancel_and_fail
+    world.grow(30)
+    assert isinstance(world.caught[0], SyncFailedError)
+
+
 def test_a_log_that_cannot_be_shortened_may_not_grow_for_ever() -> None:
     """Before it fills the disk, and memory. What shortens it makes room again."""
     world = World()

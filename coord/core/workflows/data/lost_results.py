@@ -47,7 +47,7 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
             node.mark_result_lost(unit)
         return
     if node is not None and node.task == task.serial:
-        tables.nodes.edit((serial, place)).lost_data = task.result not in _EMPTY
+        tables.nodes.edit((serial, place)).lost_empty = task.result in _EMPTY
     if loses_result:
         while place != NO_NODE and place not in graph.units:
             place = graph.parents[place]
@@ -144,9 +144,9 @@ def lost_results_of(tables: FlowTables, workflow: Workflow, place: int) -> bytes
     node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
     if node is None:
         return b""
-    if node.lost_data and are_tasks_deleted(tables, workflow, place):
-        return b"\1"
-    return node.lost_results
+    if node.lost_results or node.tasks is not None or node.lost_empty:
+        return node.lost_results
+    return b"\1" if is_lost(tables, workflow, place) else b""
 
 
 def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:

@@ -329,7 +329,7 @@ class FlowNode:
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
     lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
     lost_results: bytes = b""  # a bitmap of the results that were deleted; from level 10 on
-    lost_data: bool = False  # its one task was deleted with a non-empty result; from level 10 on
+    lost_empty: bool = False  # its one task was deleted with an empty result; from level 10 on
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 

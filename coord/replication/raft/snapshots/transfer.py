@@ -34,6 +34,7 @@ from coord.storage.wal import (
     SnapshotStore,
     SnapshotWriter,
     StorageError,
+    is_failed_sync,
 )
 
 MAX_CHUNKS_WAITING = 4
@@ -143,6 +144,8 @@ class SnapshotTaker:
 
     def _done(self, meta: SnapshotMeta, result: Any) -> None:
         if meta is not self._meta:
+            if is_failed_sync(result):
+                self._on_error(result)
             return
         self._waiting -= 1
         if isinstance(result, BaseException):
