@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from coord.storage.wal import PeerRun, StorageError, is_failed_sync
+from coord.storage.wal import PeerRun, StorageError, SyncFailedError, is_failed_sync
 
 PAUSE_S: Final = 0.2  # between writes, however often peers come and go
 RETRY_S: Final = 5.0
@@ -53,7 +53,7 @@ class RunsKeeper:
                 await asyncio.get_running_loop().run_in_executor(None, self._store, known)
             except StorageError as error:
                 if not failed:
-                    self._log.warning("peer_runs_not_stored", why=str(error.__cause__ or error))
+                    self._log.warning("peer_runs_not_stored", why=_cause_of(error))
                 if is_failed_sync(error):
                     self._stopping.set()
                     self._fatal(error)
@@ -66,3 +66,10 @@ class RunsKeeper:
                 async with asyncio.timeout(RETRY_S if failed else PAUSE_S):
                     await self._stopping.wait()
         self._task = None
+
+
+def _cause_of(error: StorageError) -> str:
+    """Describe an error without saying that the node must stop, because it may be retried."""
+    if isinstance(error, SyncFailedError):
+        return f"cannot {error.operation} {error.path}: {error.reason}. What to do: {error.advice}"
+    return str(error)

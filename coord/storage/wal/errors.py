@@ -5,8 +5,6 @@ ends the use of the file for good."""
 
 from __future__ import annotations
 
-import errno
-
 REJOIN_ADVICE = (
     "stop this node, move its data directory away, and restart it: it copies the state from the "
     "other nodes automatically and resumes voting when that is safe, which requires all other "
@@ -79,10 +77,7 @@ class SyncFailedError(StorageError):
 def is_failed_sync(error: object) -> bool:
     """Return whether a sync has failed, as opposed to a write or another call. The system may
     report that only once, so it matters for the whole directory, even if the file does not."""
-    if not isinstance(error, SyncFailedError) or error.operation != "sync":
-        return False
-    # Without a free file descriptor, the sync of a directory has not begun.
-    return getattr(error.__cause__, "errno", None) not in (errno.EMFILE, errno.ENFILE)
+    return isinstance(error, SyncFailedError) and error.operation == "sync"
 
 
 class SnapshotRejectedError(StorageError):

@@ -13,6 +13,7 @@ from coord.storage.wal.errors import DiskFullError, StorageUnusableError, SyncFa
 from coord.storage.wal.filesystem import AppendFile, FileSystem
 
 _FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
+_NO_DESCRIPTOR = frozenset({errno.EMFILE, errno.ENFILE})
 TEMPORARY_SUFFIX = ".tmp"
 MOVED_SUFFIX = ".moved"
 
@@ -67,7 +68,8 @@ def sync_directory(fs: FileSystem, path: str) -> None:
     try:
         fs.fsync_dir(path)
     except OSError as error:
-        raise storage_error(path, "sync", error) from error
+        operation = "open" if error.errno in _NO_DESCRIPTOR else "sync"
+        raise storage_error(path, operation, error) from error
 
 
 def create_file(fs: FileSystem, path: str) -> AppendFile:

@@ -249,7 +249,9 @@ async def test_only_a_sync_that_has_begun_stops_the_node(tmp_path: Path, code, i
         known["n2"] = (1, "r")
         keeper.changed()
         await keeper.stop()
-    assert [entry["why"] for entry in entries] == [f"[Errno {code}] failed"]
+    (why,) = [entry["why"] for entry in entries]
+    assert why.startswith(f"cannot {'sync' if is_fatal else 'open'} {tmp_path}: failed. What to do")
+    assert ("dmesg" if is_fatal else "ulimit -n") in why
     assert bool(fatal) == is_fatal
 
 
