@@ -258,6 +258,26 @@ def test_the_output_misses_a_child_s_output_unless_known_to_be_empty(level, resu
     assert ("deleted with its queue" in nodes.shown("w").no_result) == is_missed
 
 
+@pytest.mark.parametrize("adds", [False, True])
+@pytest.mark.parametrize("results", [(b"null", b""), (b"1", b"null"), (b"null", b"1")])
+def test_a_map_of_children_does_not_miss_lists_of_empty_results(results, adds):
+    nodes = Nodes()
+    nodes.define("kid", "p/queue=p", "k/<p/map=p/queue=k", "slow/<k/queue=slow", output="k")
+    nodes.start("plan", "c/<plan/map=plan/child=kid", output="c")
+    nodes.complete("q", items=1)
+    nodes.complete("p", items=2)
+    queue = "x" if adds else "k"
+    if adds:
+        nodes.add("k", "x/queue=x")
+    tasks = zip(nodes.claim(queue), results, strict=True)
+    nodes.run(CompleteTasks([CompleteItem(*task, result) for task, result in tasks]))
+    nodes.delete(queue)
+
+    nodes.add_restored_node()
+    nodes.complete("slow")
+    assert ("deleted with its queue" in nodes.shown("w").no_result) == (b"1" in results)
+
+
 def test_the_output_misses_the_deleted_output_of_an_added_child():
     nodes = Nodes()
     nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")

@@ -15,7 +15,7 @@ from coord.core.workflows.data.results import (
 )
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import ArgumentKind, Child, MapList
-from coord.core.workflows.state.records import NodeState, Workflow
+from coord.core.workflows.state.records import NO_LOSS, Loss, NodeState, Workflow
 from coord.core.workflows.state.tables import FlowTables
 
 LOST_RESULTS_LEVEL: Final = 9
@@ -44,10 +44,12 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
         node = tables.nodes.edit((serial, place))
         node.mark_lost(unit)
         if loses_result and node.results is None:
-            node.mark_result_lost(unit)
+            node.mark_result_lost(unit, task.result not in _EMPTY)
         return
     if node is not None and node.task == task.serial:
-        tables.nodes.edit((serial, place)).lost_empty = task.result in _EMPTY
+        node = tables.nodes.edit((serial, place))
+        node.mark_lost(0)
+        node.lost_data = task.result not in _EMPTY
     if loses_result:
         while place != NO_NODE and place not in graph.units:
             place = graph.parents[place]
@@ -63,7 +65,7 @@ def check_added_result(tables: FlowTables, workflow: Workflow, place: int, unit:
     if last is None or last.state is not NodeState.DONE or has_list(tables, workflow, tail):
         return
     if tables.nodes[key].results is None and is_lost(tables, workflow, tail):
-        tables.nodes.edit(key).mark_result_lost(unit)
+        tables.nodes.edit(key).mark_result_lost(unit, has_lost_data(tables, workflow, tail))
 
 
 def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> list[str]:
@@ -138,15 +140,25 @@ def are_tasks_deleted(tables: FlowTables, workflow: Workflow, place: int) -> boo
     return any(is_task_deleted(tables, workflow, place, unit) for unit in units)
 
 
-def lost_results_of(tables: FlowTables, workflow: Workflow, place: int) -> bytes:
-    """Return the `FlowNode.lost_results` for a copy of a node's results. A single result that was
-    empty reads the same without its task, whereas a list would lose an entry."""
+def has_lost_data(tables: FlowTables, workflow: Workflow, place: int) -> bool:
+    """Return whether a node is known to lack a result that was not empty. An empty one reads the
+    same without its task."""
+    node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
+    if node is None or not node.lost_data:
+        return False
+    return bool(node.lost_results) or are_tasks_deleted(tables, workflow, place)
+
+
+def loss_of(tables: FlowTables, workflow: Workflow, place: int) -> Loss:
+    """Return what a copy of a node's results lacks. A single result that is known to have been
+    empty is not lost, whereas a list would lose an entry."""
     node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
     if node is None:
-        return b""
-    if node.lost_results or node.tasks is not None or node.lost_empty:
-        return node.lost_results
-    return b"\1" if is_lost(tables, workflow, place) else b""
+        return NO_LOSS
+    if node.lost_results or node.tasks is not None:
+        return node.lost_results, has_lost_data(tables, workflow, place)
+    was_empty = node.has_lost(0) and not node.lost_data
+    return NO_LOSS if was_empty or not is_lost(tables, workflow, place) else (b"\1", node.lost_data)
 
 
 def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:

@@ -298,7 +298,7 @@ def _begin_map(
     spec = tables.graph(workflow).nodes[place]
     assert spec.map is not None
     node.total, node.tasks = item_counts(tables, workflow, place)[0], []
-    node.lost = node.lost_results = b""
+    node.lost, node.lost_results, node.lost_data = b"", b"", False
     if not node.total:
         node.facts = map_facts(node)
         end_node(ctx, tables, workflow, place, NodeState.DONE)

@@ -13,7 +13,7 @@ from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
 from coord.core.workflows.data.conditions import note_doubts_of_loop
 from coord.core.workflows.data.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
-from coord.core.workflows.data.lost_results import lost_results_of
+from coord.core.workflows.data.lost_results import loss_of
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     as_list,
@@ -42,11 +42,13 @@ from coord.core.workflows.state.history import note
 from coord.core.workflows.state.holding import keep_outcome, remove_outcome, set_results, values_in
 from coord.core.workflows.state.records import (
     GOES_ON,
+    NO_LOSS,
     RESUME_LEVEL,
     EventKind,
     FlowNode,
     Job,
     JobKind,
+    Loss,
     NodeState,
     Part,
     Parts,
@@ -218,8 +220,8 @@ def child_ended(
         if (workflow.serial, place, unit) not in tables.outcomes:
             result = _outcome_of(ctx, tables, child) if is_done else None
             keep_outcome(ctx, tables, workflow, place, unit, result)
-            if result is not None and _lost_output(ctx, tables, child):
-                node.mark_result_lost(unit)
+            if result is not None:
+                _record_lost_outcome(ctx, tables, node, child)
             node.live -= 1
             if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
@@ -263,17 +265,24 @@ def _child_completed(
         if workflow.state in GOES_ON and not is_loop_done(tables, workflow, loop):
             _round_ended(ctx, tables, workflow, place, node, child, loop)
             return
-    results, lost = workflow_results(tables, child), _lost_output(ctx, tables, child)
-    set_results(ctx, tables, workflow, node, results, lost)
+    results, loss = workflow_results(tables, child), _lost_output(ctx, tables, child)
+    set_results(ctx, tables, workflow, node, results, loss)
     node.is_list = workflow_result(tables, child) is None
     end_node(ctx, tables, workflow, place, NodeState.DONE)
 
 
-def _lost_output(ctx: Context, tables: FlowTables, child: Workflow) -> bytes:
-    """Return a bitmap of a workflow's results that were deleted with their queue."""
+def _lost_output(ctx: Context, tables: FlowTables, child: Workflow) -> Loss:
+    """Return which of a workflow's results were deleted with their queue."""
     if ctx.level < EXACT_RESTORE_LEVEL:
-        return b""
-    return lost_results_of(tables, child, tables.graph(child).output)
+        return NO_LOSS
+    return loss_of(tables, child, tables.graph(child).output)
+
+
+def _record_lost_outcome(ctx: Context, tables: FlowTables, node: FlowNode, child: Workflow) -> None:
+    """A map takes a child's list as JSON, which has a null for an empty result, deleted or not."""
+    lost, had_data = _lost_output(ctx, tables, child)
+    if lost and (had_data or workflow_result(tables, child) is not None):
+        node.mark_result_lost(child.parent[2], had_data)
 
 
 def _round_ended(

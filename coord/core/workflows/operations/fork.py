@@ -24,7 +24,7 @@ from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import PayloadForm, TaskSpec
-from coord.core.workflows.data.lost_results import lost_results_of
+from coord.core.workflows.data.lost_results import loss_of
 from coord.core.workflows.data.results import (
     has_list,
     maps_returned_lists,
@@ -96,6 +96,7 @@ from coord.core.workflows.state.records import (
     Job,
     JobKind,
     Lists,
+    Loss,
     NodeState,
     Results,
     Stored,
@@ -279,7 +280,7 @@ class _Inherited(NamedTuple):
 
     node: FlowNode
     results: Results
-    lost: bytes  # see `FlowNode.lost_results`
+    loss: Loss
     is_list: bool
     items: Items | None
     lists: dict[int, Lists]  # the items that each task of a map has committed
@@ -374,8 +375,8 @@ def _inherit(
         size += sum([lists_size(one) for one in lists.values()])
         if size > _MAX_COPIED_BYTES:
             return limit_exceeded("bytes_of_the_results_of_a_fork", _MAX_COPIED_BYTES)
-        lost, is_list = lost_results_of(tables, source, place), has_list(tables, source, place)
-        found[name] = _Inherited(rows[place], results, lost, is_list, items, lists)
+        loss, is_list = loss_of(tables, source, place), has_list(tables, source, place)
+        found[name] = _Inherited(rows[place], results, loss, is_list, items, lists)
     return found
 
 
@@ -506,7 +507,7 @@ def _put_node(
         node.tasks = [0] * len(old.tasks)
     if one.results or one.is_list or old.state is NodeState.DONE:
         results = one.results if one.results or one.is_list else (None,)
-        set_results(ctx, tables, fork, node, results, one.lost)
+        set_results(ctx, tables, fork, node, results, one.loss)
         node.is_list = one.is_list
     set_items(ctx, tables, fork, place, one.items)
     for unit, lists in one.lists.items():

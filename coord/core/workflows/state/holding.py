@@ -18,10 +18,12 @@ from coord.core.domain import ValueTable
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.definitions.model import Node, values_in_node
 from coord.core.workflows.state.records import (
+    NO_LOSS,
     Added,
     FlowNode,
     Items,
     Lists,
+    Loss,
     NodeKey,
     Parts,
     Results,
@@ -158,12 +160,11 @@ def set_results(
     workflow: Workflow,
     node: FlowNode,
     results: Results | None,
-    lost: bytes = b"",
+    loss: Loss = NO_LOSS,
 ) -> None:
-    """Replace the results that a node, which comes from `edit`, holds itself. `lost`: see
-    `FlowNode.lost_results`."""
+    """Replace the results that a node, which comes from `edit`, holds itself."""
     if results is not None or node.tasks is None:
-        node.lost_results = lost
+        node.lost_results, node.lost_data = loss
     drop_values(ctx, workflow, _in_node(node))
     tables.size += results_size(results) - results_size(node.results)
     node.results = results and _changed_results(holder(ctx), workflow.name[0], results)

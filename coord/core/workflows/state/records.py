@@ -146,6 +146,11 @@ Reason = tuple[int, str]
 
 NO_REASON: Final[Reason] = (0, "")
 
+Loss = tuple[bytes, bool]
+"""The `lost_results` and `lost_data` of a `FlowNode`."""
+
+NO_LOSS: Final[Loss] = (b"", False)
+
 
 @dataclass(slots=True)
 class Stored:
@@ -327,9 +332,9 @@ class FlowNode:
     call: int = 0  # a hash of what it does and its input, if a task has added it; from level 7 on
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
-    lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
+    lost: bytes = b""  # a bitmap of the units whose tasks were deleted; from level 10 on
     lost_results: bytes = b""  # a bitmap of the results that were deleted; from level 10 on
-    lost_empty: bool = False  # its one task was deleted with an empty result; from level 10 on
+    lost_data: bool = False  # a deleted result is known not to have been empty; from level 10 on
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
@@ -348,8 +353,9 @@ class FlowNode:
     def mark_lost(self, unit: int) -> None:
         self.lost = _with_bit(self.lost, unit)
 
-    def mark_result_lost(self, unit: int) -> None:
+    def mark_result_lost(self, unit: int, had_data: bool) -> None:
         self.lost_results = _with_bit(self.lost_results, unit)
+        self.lost_data |= had_data
 
 
 def _has_bit(bitmap: bytes, index: int) -> bool:

@@ -329,7 +329,7 @@ def _node_row(n: FlowNode) -> Row:
         n.cut,
         n.lost,
         n.lost_results,
-        n.lost_empty,
+        n.lost_data,
     )
 
 
