@@ -3,6 +3,7 @@ that was restored after the deletion."""
 
 import pytest
 
+from coord.core.base.values import inline_only
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.erasure.commands import Erase
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
@@ -19,6 +20,8 @@ from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import flow_tables
+from coord.node.codec.workflows.inputs import part_of
+from coord.pb import workflow_pb2 as pb
 from tests.support.core_workflows import node_of
 from tests.support.workflow_replicas import Nodes
 
@@ -324,6 +327,54 @@ def test_a_compensation_warns_of_the_deleted_result_of_an_added_node():
     _, place, unit = state.tasks[serial_of(task_id)].flow
     (warning,) = input_warnings(flow_tables(state), nodes.workflow, place, unit)
     assert "its compensation gets an empty input" in warning
+
+
+def warnings_of(nodes, queue):
+    """Claim the one task of a queue, and return what the restored node tells its worker."""
+    ((task_id, _),) = nodes.claim(queue)
+    state, part = nodes.machines[-1].state, pb.WorkflowPart()
+    part_of(state, state.tasks[serial_of(task_id)], part, inline_only)
+    return list(part.warnings)
+
+
+@pytest.mark.parametrize("completed", [0, 1])
+def test_a_task_after_a_failed_map_is_warned_if_a_result_was_deleted(completed):
+    nodes = Nodes()
+    nodes.start("plan", "a/<plan/map=plan/queue=a", "b/<a*/queue=b")
+    nodes.complete("q", items=2)
+    for task in nodes.claim("a")[:completed]:
+        nodes.run(CompleteTasks([CompleteItem(*task, b"1")]))
+    nodes.delete("a")
+
+    nodes.add_restored_node()
+    assert ["node 'a' were deleted" in one for one in warnings_of(nodes, "b")] == [True] * completed
+
+
+def test_an_added_task_is_warned_of_the_deleted_result_of_its_adder():
+    nodes = Nodes()
+    nodes.start("a/queue=a")
+    nodes.add("a", "x/queue=x")
+    nodes.delete("a")
+
+    nodes.add_restored_node()
+    (warning,) = warnings_of(nodes, "x")
+    assert "node 'a' were deleted" in warning
+
+
+@pytest.mark.parametrize(("result", "count"), [(b"1", 1), (b"null", 0)])
+def test_a_child_and_its_fork_remember_that_their_input_lacks_a_result(result, count):
+    nodes = Nodes()
+    nodes.define("kid", "k/queue=k")
+    nodes.start("a/queue=a", "gate/queue=gate", "c/<a+gate/child=kid")
+    nodes.run(CompleteTasks([CompleteItem(*task, result) for task in nodes.claim("a")]))
+    nodes.delete("a")
+    nodes.complete("gate")
+
+    nodes.add_restored_node()
+    assert len(warnings_of(nodes, "k")) == count
+    nodes.run(ControlNode("w/c", "k", NodeControl.COMPLETE, result=b"1"))
+    nodes.run(ForkWorkflow("w/c", "k", "fork"))
+    assert len(warnings_of(nodes, "k")) == count
 
 
 def test_a_redrive_does_not_take_a_deleted_task_for_an_item_that_needed_none():

@@ -1,10 +1,12 @@
 """A queue is deleted while a map, or a parent workflow, still needs the results of its tasks."""
 
 from contextlib import suppress
+from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, PermanentError
+from agentnode import Agent, Context, PermanentError, Result
 from coord.client import NotFoundError, WorkflowFailedError
 
 ORDERS = [1, 2, 3, 4, 5]
@@ -139,3 +141,64 @@ async def test_result_raises_only_if_the_deletion_has_changed_it(cluster, route,
         assert await run.result() is None
     else:
         assert list(await run.result()) == [None, None]
+
+
+ROUTES = ["child", "grandchild", "argument", "map in a child", "map of children", "next round"]
+
+
+@pytest.mark.parametrize("queue", ["rates", "other"])
+@pytest.mark.parametrize("route", ROUTES)
+async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route, queue):
+    agent, got = Agent(), []
+
+    @agent.task(queue="rates")
+    async def rate(order: int | None = 0) -> Result[int]:
+        return Result(7, facts={"done": False})
+
+    @agent.task()
+    async def tidy() -> None:
+        with suppress(NotFoundError):
+            await cluster.client.queues.delete(queue)
+
+    @agent.task()
+    async def pay(amount: Any = None, order: int = 0) -> None:
+        got.append(amount)
+
+    @agent.workflow()
+    def child(amount: Any):
+        return pay.map(amount) if route == "map in a child" else pay.node(amount)
+
+    @agent.workflow()
+    def outer(amount: Any, order: int = 0):
+        return pay.node(amount, order) if route == "argument" else child.node(amount)
+
+    @agent.workflow()
+    def items(order: int, amount: Any):
+        return pay.node(amount)
+
+    @agent.workflow()
+    def round_(amount: Any):
+        last = rate.node(0).after(pay.node(amount))
+        tidy.node().after(last)
+        return last
+
+    @agent.workflow()
+    def parent():
+        if route == "next round":
+            one = round_.node(7)
+            return one.loop(until=one.facts["done"], max_iterations=2)
+        rates = rate.map([1]) if route == "map in a child" else rate.node(1)
+        if route == "map of children":
+            return items.map([1], amount=rates).after(tidy.node().after(rates))
+        reader = outer.node(rates, 1) if route in ("grandchild", "argument") else child.node(rates)
+        return reader.after(tidy.node().after(rates))
+
+    cluster.work(agent, slots=1)
+    with capture_logs() as logs:
+        await cluster.client.workflows.wait((await parent.start()).workflow_id)
+    is_lost = got[-1] in (None, [None, None])
+    assert is_lost == (queue == "rates"), got
+    assert (
+        any("deleted with" in one["event"] and "as missing" in one["event"] for one in logs)
+        == is_lost
+    )

@@ -25,6 +25,7 @@ from coord.core.base.values import Read, Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
 from coord.core.workflows.data.conditions import fact_of
+from coord.core.workflows.data.lost_results import IN_WORKFLOW_INPUT, has_lost_data
 from coord.core.workflows.data.results import (
     ItemRow,
     Result,
@@ -37,7 +38,14 @@ from coord.core.workflows.data.results import (
     single_result,
 )
 from coord.core.workflows.definitions.graph import NO_NODE, is_partial
-from coord.core.workflows.definitions.model import Argument, ArgumentKind, FactValue, MapOver, Node
+from coord.core.workflows.definitions.model import (
+    Argument,
+    ArgumentKind,
+    FactValue,
+    ListKind,
+    MapOver,
+    Node,
+)
 from coord.core.workflows.state.records import FlowNode, Parts, Workflow, has_ended, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables, parts_size, results_size
 
@@ -74,10 +82,26 @@ class Input(NamedTuple):
     of_workflow: Value = b""  # the input of the workflow, if an argument is in it
     is_value: bool = False
     parts: Parts = ()
+    lost: int = NO_NODE  # the node of a deleted result that belongs here, or IN_WORKFLOW_INPUT
 
 
-def _value(data: Value | None) -> Input:
-    return Input(data or b"", is_value=True)
+def _value(data: Value | None, lost: int = NO_NODE) -> Input:
+    return Input(data or b"", is_value=True, lost=lost)
+
+
+def _of_task(tables: FlowTables, place: int, node: FlowNode, serial: int) -> Input:
+    """Return the result of one of a node's own tasks."""
+    result = result_of_task(tables, serial)
+    return _value(result, place if result is None and node.lost_data else NO_NODE)
+
+
+def _of_workflow(workflow: Workflow) -> Input:
+    lost = IN_WORKFLOW_INPUT if workflow.lacks_input else NO_NODE
+    return Input(workflow.input, parts=workflow.parts, lost=lost)
+
+
+def _first_lost(tables: FlowTables, workflow: Workflow, places: Iterable[int]) -> int:
+    return next((one for one in places if has_lost_data(tables, workflow, one)), NO_NODE)
 
 
 def input_of(
@@ -100,19 +124,20 @@ def input_of(
         names = list(dict.fromkeys([edge.node for edge in spec.after]))
         return _results_before(tables, workflow, names, made)
     if parent == NO_NODE:
-        return Input(workflow.input, parts=workflow.parts)
+        return _of_workflow(workflow)
     adder, unit = tables.nodes[workflow.serial, parent], graph.units.get(place, NO_NODE)
     serial = adder.task if unit == NO_NODE or adder.tasks is None else adder.tasks[unit]
-    return _value(result_of_task(tables, serial))
+    return _of_task(tables, parent, adder, serial)
 
 
 def _of_last_time(tables: FlowTables, workflow: Workflow, place: int, node: FlowNode) -> Input:
     """Return what came of a loop the time before: the result of its task or workflow, or of the
     last node that its task has added."""
     if (workflow.serial, place, 0) in tables.outcomes:
-        return _value(tables.outcomes[workflow.serial, place, 0])
+        lost = place if node.lost_data else NO_NODE
+        return _value(tables.outcomes[workflow.serial, place, 0], lost)
     if node.tail_before == NO_NODE:
-        return _value(result_of_task(tables, node.before))
+        return _of_task(tables, place, node, node.before)
     return _results_of_places(tables, workflow, [node.tail_before], 0)
 
 
@@ -131,7 +156,7 @@ def _of_next_time(
     else:
         replaced = Argument(ArgumentKind.VALUE, first, value=last.payload or b"null")
     made = node.task if is_partial(spec) else 0
-    return _in_parts(tables, workflow, (replaced, *others), Input(), made)
+    return _in_parts(tables, workflow, (replaced, *others), Input(lost=last.lost), made)
 
 
 def _arguments(spec: Node) -> tuple[str, tuple[Argument, ...]]:
@@ -156,6 +181,8 @@ def input_of_unit(
     rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
     items, is_single = tuple([row[0].payload for row in rows]), (spec.map.batch or 1) == 1
     found = _value(items[0] if items else None) if is_single else Input(items=items)
+    if workflow.lacks_input and any(one.kind == ListKind.INPUT for one in spec.map.lists):
+        found = found._replace(lost=IN_WORKFLOW_INPUT)
     parts = spec.input
     if len(spec.map.lists) > 1:
         every = [Argument(ArgumentKind.ITEM, of=str(at or "")) for at in range(len(spec.map.lists))]
@@ -225,7 +252,7 @@ def _in_parts(
         if first.kind == ArgumentKind.ITEM:
             return found
         if first.kind == ArgumentKind.INPUT and not first.of:
-            return Input(workflow.input, parts=workflow.parts)
+            return _of_workflow(workflow)
         if first.kind == ArgumentKind.VALUE:
             return Input(first.value)
         if first.kind == ArgumentKind.FACT:
@@ -233,6 +260,10 @@ def _in_parts(
     places = tables.graph(workflow).places
     nodes = dict.fromkeys([places[one.of] for one in parts if one.kind == ArgumentKind.NODE])
     needs_input = any(one.kind == ArgumentKind.INPUT for one in parts)
+    if found.lost == NO_NODE:
+        lacks_input = needs_input and workflow.lacks_input
+        lost = IN_WORKFLOW_INPUT if lacks_input else _first_lost(tables, workflow, nodes)
+        found = found._replace(lost=lost)
     return found._replace(
         before=_given_by(tables, workflow, list(nodes), made),
         arguments=tuple([_known(tables, workflow, one) for one in parts]),
@@ -341,9 +372,10 @@ def _results_before(tables: FlowTables, workflow: Workflow, names: list[str], ma
 def _results_of_places(
     tables: FlowTables, workflow: Workflow, places: list[int], made: int
 ) -> Input:
+    lost = _first_lost(tables, workflow, places)
     if len(places) == 1 and not has_list(tables, workflow, places[0]):
-        return _value(single_result(tables, workflow, places[0]))
-    return Input(before=_given_by(tables, workflow, places, made))
+        return _value(single_result(tables, workflow, places[0]), lost)
+    return Input(before=_given_by(tables, workflow, places, made), lost=lost)
 
 
 def _given_by(

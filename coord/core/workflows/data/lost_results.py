@@ -30,6 +30,9 @@ LIST_DELETED: Final = " (deleted with its queue)"
 FORK_REPEATS: Final = "The fork runs all later nodes again, so their side effects are repeated"
 """Follows the advice to compute a lost result again in a fork."""
 
+IN_WORKFLOW_INPUT: Final = -2
+"""In the place of a node: the result was already missing from the input of the workflow."""
+
 _EMPTY: Final = (b"", b"null")
 
 
@@ -68,8 +71,11 @@ def check_added_result(tables: FlowTables, workflow: Workflow, place: int, unit:
         tables.nodes.edit(key).mark_result_lost(unit, has_lost_data(tables, workflow, tail))
 
 
-def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> list[str]:
-    """Return what a task's worker should log about such results among its inputs."""
+def input_warnings(
+    tables: FlowTables, workflow: Workflow, place: int, unit: int, lost: int = NO_NODE
+) -> list[str]:
+    """Return what a task's worker should log about such results among its inputs. `lost`: see
+    `Input.lost`."""
     graph = tables.graph(workflow)
     spec = graph.nodes[place]
     if unit < 0:
@@ -82,11 +88,17 @@ def input_warnings(tables: FlowTables, workflow: Workflow, place: int, unit: int
             f"the result of node {spec.name!r} was deleted with its queue, so its compensation gets"
             " an empty input. Check that the work was undone"
         ]
+    if lost == IN_WORKFLOW_INPUT:
+        return [
+            "a result that the parent workflow passed was deleted with its queue, so this task"
+            " reads it as missing. To compute it again, fork the parent at that result's node."
+            f" {FORK_REPEATS}"
+        ]
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
     if not spec.input and spec.args is None and not unit:
         names = [edge.node for edge in spec.after]
-    for name in names:
-        if is_lost(tables, workflow, graph.places[name]):
+    for name in names if lost == NO_NODE else [graph.nodes[lost].name]:
+        if lost != NO_NODE or is_lost(tables, workflow, graph.places[name]):
             return [
                 f"the results of node {name!r} were deleted with their queue, so this task reads"
                 " them as missing. To compute them again, fork the workflow at that node."

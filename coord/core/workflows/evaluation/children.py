@@ -25,6 +25,7 @@ from coord.core.workflows.data.results import (
     workflow_result,
     workflow_results,
 )
+from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import Argument, ArgumentKind, Child, Loop
 from coord.core.workflows.errors import definition_not_found, reason_of
 from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
@@ -98,7 +99,7 @@ def start_child(
     start = Start(_name_of(ctx, tables, workflow, place, unit), given, workflow.started_by)
     start.keys, start.requesters = keys, workflow.requesters
     start.parts, start.retention_ms = parts, workflow.retention_ms
-    start.retention_given = workflow.retention_given
+    start.retention_given, start.lacks_input = workflow.retention_given, found.lost != NO_NODE
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)
@@ -304,6 +305,7 @@ def _round_ended(
     if key in tables.outcomes:
         remove_outcome(ctx, tables, workflow, place, 0)
     keep_outcome(ctx, tables, workflow, place, 0, result)
+    _, node.lost_data = _lost_output(ctx, tables, child)
     if node.iteration >= loop.max_iterations:
         why = (int(Why.LOOP), str(loop.max_iterations))
         end_node(ctx, tables, workflow, place, NodeState.FAILED, why)

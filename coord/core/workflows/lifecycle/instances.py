@@ -67,6 +67,7 @@ class Start:
         "depth",
         "input",
         "keys",
+        "lacks_input",
         "limits",
         "name",
         "parent",
@@ -86,6 +87,7 @@ class Start:
         self.attributes: Facts = ()
         self.retention_ms = DEFAULT_RETENTION_MS
         self.retention_given = False
+        self.lacks_input = False
         self.parent = (0, 0, 0)
         self.depth = 1
         self.keys = RunKeys()
@@ -140,6 +142,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
         limits=start.limits,
         requesters=start.requesters,
         retention_given=start.retention_given,
+        lacks_input=start.lacks_input,
     )
     # A run from before the feature level was raised keeps its rules, also in new children.
     parent = tables.workflows.get(start.parent[0])

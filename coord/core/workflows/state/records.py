@@ -267,6 +267,7 @@ class Workflow:
     requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
     trace: str = ""  # see `coord.core.base.traces`
     retention_given: bool = False  # by its starter; from level 9 on
+    lacks_input: bool = False  # a result in its input had been deleted; from level 10 on
     # ---- derived
     extended_until_ms: int = 0  # see `coord.core.workflows.lifecycle.extending`
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`

@@ -256,6 +256,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.requesters,
         w.trace,
         w.retention_given,
+        w.lacks_input,
     )
 
 

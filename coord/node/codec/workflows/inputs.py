@@ -133,7 +133,9 @@ def part_of(
             f"the parent workflow passed the field {missing[0]!r}, which does not exist, so this"
             " task gets null in its place. Correct the field's name, or always include the field"
         )
-    message.warnings.extend(input_warnings(tables, workflow, task.flow.node, task.flow.unit))
+    message.warnings.extend(
+        input_warnings(tables, workflow, task.flow.node, task.flow.unit, found.lost)
+    )
     message.workflow_input = whole
     return payload, work
 
