@@ -245,9 +245,11 @@ def test_a_result_that_is_deleted_while_its_added_node_is_open(is_replaced):
 
 
 @pytest.mark.parametrize(
-    ("level", "result", "is_missed"), [(9, b"1", True), (10, b"1", True), (10, b"null", False)]
+    ("level", "result", "is_missed"), [(9, b"null", False), (10, b"null", False), (10, b"1", True)]
 )
-def test_the_output_misses_a_child_s_output_unless_known_to_be_empty(level, result, is_missed):
+def test_the_output_misses_a_child_s_output_that_is_known_to_have_held_data(
+    level, result, is_missed
+):
     nodes = Nodes(level)
     nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")
     nodes.start("c/child=kid", output="c")

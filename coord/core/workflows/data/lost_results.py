@@ -50,9 +50,7 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
             node.mark_result_lost(unit, task.result not in _EMPTY)
         return
     if node is not None and node.task == task.serial:
-        node = tables.nodes.edit((serial, place))
-        node.mark_lost(0)
-        node.lost_data = task.result not in _EMPTY
+        tables.nodes.edit((serial, place)).lost_data = task.result not in _EMPTY
     if loses_result:
         while place != NO_NODE and place not in graph.units:
             place = graph.parents[place]
@@ -162,15 +160,13 @@ def has_lost_data(tables: FlowTables, workflow: Workflow, place: int) -> bool:
 
 
 def loss_of(tables: FlowTables, workflow: Workflow, place: int) -> Loss:
-    """Return what a copy of a node's results lacks. A single result that is known to have been
-    empty is not lost, whereas a list would lose an entry."""
+    """Return what a copy of a node's results lacks. A single result counts only if it is known
+    to have held data, whereas a list loses an entry in any case."""
     node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
     if node is None:
         return NO_LOSS
-    if node.lost_results or node.tasks is not None:
-        return node.lost_results, has_lost_data(tables, workflow, place)
-    was_empty = node.has_lost(0) and not node.lost_data
-    return NO_LOSS if was_empty or not is_lost(tables, workflow, place) else (b"\1", node.lost_data)
+    had_data = has_lost_data(tables, workflow, place)
+    return node.lost_results or (b"\1" if had_data else b""), had_data
 
 
 def is_unit_lost(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:

@@ -221,8 +221,9 @@ def child_ended(
         if (workflow.serial, place, unit) not in tables.outcomes:
             result = _outcome_of(ctx, tables, child) if is_done else None
             keep_outcome(ctx, tables, workflow, place, unit, result)
-            if result is not None:
-                _record_lost_outcome(ctx, tables, node, child)
+            _, had_data = _lost_output(ctx, tables, child)
+            if result is not None and had_data:  # JSON has a null for an empty result anyway
+                node.mark_result_lost(unit, had_data)
             node.live -= 1
             if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
@@ -277,13 +278,6 @@ def _lost_output(ctx: Context, tables: FlowTables, child: Workflow) -> Loss:
     if ctx.level < EXACT_RESTORE_LEVEL:
         return NO_LOSS
     return loss_of(tables, child, tables.graph(child).output)
-
-
-def _record_lost_outcome(ctx: Context, tables: FlowTables, node: FlowNode, child: Workflow) -> None:
-    """A map takes a child's list as JSON, which has a null for an empty result, deleted or not."""
-    lost, had_data = _lost_output(ctx, tables, child)
-    if lost and (had_data or workflow_result(tables, child) is not None):
-        node.mark_result_lost(child.parent[2], had_data)
 
 
 def _round_ended(

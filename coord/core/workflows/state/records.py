@@ -333,7 +333,7 @@ class FlowNode:
     call: int = 0  # a hash of what it does and its input, if a task has added it; from level 7 on
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
-    lost: bytes = b""  # a bitmap of the units whose tasks were deleted; from level 10 on
+    lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
     lost_results: bytes = b""  # a bitmap of the results that were deleted; from level 10 on
     lost_data: bool = False  # a deleted result is known not to have been empty; from level 10 on
     # ---- derived
