@@ -37,11 +37,11 @@ class Nodes(Replicas):
         tasks = self.claim(queue)
         self.run(CompleteTasks([CompleteItem(*task, b"1", None, commit) for task in tasks]))
 
-    def add(self, queue, *nodes):
+    def add(self, queue, *nodes, result=b"1"):
         """Complete the tasks of a queue, each of which adds these nodes."""
         adds = Commit(children=tuple(map(node_of, nodes)))
         tasks = self.claim(queue)
-        self.run(CompleteTasks([CompleteItem(*task, b"1", None, adds) for task in tasks]))
+        self.run(CompleteTasks([CompleteItem(*task, result, None, adds) for task in tasks]))
 
     def fail(self, tasks):
         self.run(FailTasks([FailItem(*task, "", False) for task in tasks]))

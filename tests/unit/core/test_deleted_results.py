@@ -263,20 +263,19 @@ def test_the_output_misses_a_child_s_output_that_is_known_to_have_held_data(
     assert ("deleted with its queue" in nodes.shown("w").no_result) == is_missed
 
 
-@pytest.mark.parametrize("adds", [False, True])
+@pytest.mark.parametrize(("adds", "deleted"), [(False, "k"), (True, "k"), (True, "x")])
 @pytest.mark.parametrize("results", [(b"null", b""), (b"1", b"null"), (b"null", b"1")])
-def test_a_map_of_children_does_not_miss_lists_of_empty_results(results, adds):
+def test_a_map_of_children_does_not_miss_lists_of_empty_results(results, adds, deleted):
     nodes = Nodes()
     nodes.define("kid", "p/queue=p", "k/<p/map=p/queue=k", "slow/<k/queue=slow", output="k")
     nodes.start("plan", "c/<plan/map=plan/child=kid", output="c")
     nodes.complete("q", items=1)
     nodes.complete("p", items=2)
-    queue = "x" if adds else "k"
     if adds:
-        nodes.add("k", "x/queue=x")
-    tasks = zip(nodes.claim(queue), results, strict=True)
+        nodes.add("k", "x/queue=x", result=b"null")
+    tasks = zip(nodes.claim("x" if adds else "k"), results, strict=True)
     nodes.run(CompleteTasks([CompleteItem(*task, result) for task, result in tasks]))
-    nodes.delete(queue)
+    nodes.delete(deleted)
 
     nodes.add_restored_node()
     nodes.complete("slow")

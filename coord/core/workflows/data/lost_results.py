@@ -10,6 +10,7 @@ from coord.core.workflows.data.results import (
     has_list,
     lists_in_results,
     results_of,
+    single_result,
     source_of,
     without_result,
 )
@@ -47,7 +48,8 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
         node = tables.nodes.edit((serial, place))
         node.mark_lost(unit)
         if loses_result and node.results is None:
-            node.mark_result_lost(unit, task.result not in _EMPTY)
+            had_data = task.result not in _EMPTY or _may_add_data(tables, workflow, place, unit)
+            node.mark_result_lost(unit, had_data)
         return
     if node is not None and node.task == task.serial:
         tables.nodes.edit((serial, place)).lost_data = task.result not in _EMPTY
@@ -56,6 +58,18 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
             place = graph.parents[place]
         if place != NO_NODE:
             check_added_result(tables, workflow, graph.parents[place], graph.units[place])
+
+
+def _may_add_data(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
+    """Return whether a map's task has added nodes whose result, which the map loses with that
+    task, is not known to be empty."""
+    tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
+    if tail == NO_NODE:
+        return False
+    last = tables.nodes.get((workflow.serial, tail))
+    if last is None or last.state is not NodeState.DONE:
+        return True
+    return (single_result(tables, workflow, tail) or b"") not in _EMPTY
 
 
 def check_added_result(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> None:
