@@ -143,7 +143,7 @@ async def test_result_raises_only_if_the_deletion_has_changed_it(cluster, route,
         assert list(await run.result()) == [None, None]
 
 
-ROUTES = ["child", "grandchild", "argument", "map in a child", "map of children", "next round"]
+ROUTES = ["child", "grandchild", "argument", "map of children", "next round"]
 
 
 @pytest.mark.parametrize("queue", ["rates", "other"])
@@ -166,7 +166,7 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
 
     @agent.workflow()
     def child(amount: Any):
-        return pay.map(amount) if route == "map in a child" else pay.node(amount)
+        return pay.node(amount)
 
     @agent.workflow()
     def outer(amount: Any, order: int = 0):
@@ -187,7 +187,7 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
         if route == "next round":
             one = round_.node(7)
             return one.loop(until=one.facts["done"], max_iterations=2)
-        rates = rate.map([1]) if route == "map in a child" else rate.node(1)
+        rates = rate.node(1)
         if route == "map of children":
             return items.map([1], amount=rates).after(tidy.node().after(rates))
         reader = outer.node(rates, 1) if route in ("grandchild", "argument") else child.node(rates)
@@ -196,9 +196,46 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
     cluster.work(agent, slots=1)
     with capture_logs() as logs:
         await cluster.client.workflows.wait((await parent.start()).workflow_id)
-    is_lost = got[-1] in (None, [None, None])
+    is_lost = got[-1] is None
     assert is_lost == (queue == "rates"), got
     assert (
         any("deleted with" in one["event"] and "as missing" in one["event"] for one in logs)
         == is_lost
     )
+
+
+@pytest.mark.parametrize("source", ["one task", "a map", "another argument"])
+async def test_a_map_in_a_child_fails_if_its_list_was_deleted(cluster, paid, source):
+    agent = Agent()
+
+    @agent.task(queue="prices")
+    async def price(amount: Any) -> Any:
+        return amount
+
+    @agent.task()
+    async def tidy() -> None:
+        await cluster.client.queues.delete("prices")
+
+    @agent.task()
+    async def pay(amount: Any) -> None:
+        paid.append(amount)
+
+    @agent.workflow()
+    def payouts(amounts: Any, unused: Any):
+        return pay.map(amounts)
+
+    @agent.workflow()
+    def parent():
+        prices = price.map(ORDERS) if source == "a map" else price.node(ORDERS)
+        arguments = (ORDERS, prices) if source == "another argument" else (prices, 0)
+        return payouts.node(*arguments).after(tidy.node().after(prices))
+
+    cluster.work(agent, slots=1)
+    run = await parent.start()
+    if source == "another argument":
+        await run.result()
+        assert paid == ORDERS
+    else:
+        with pytest.raises(WorkflowFailedError, match=r"input.amounts.*deleted with its queue"):
+            await run.result()
+        assert not paid

@@ -42,7 +42,6 @@ from coord.core.workflows.definitions.model import (
     Argument,
     ArgumentKind,
     FactValue,
-    ListKind,
     MapOver,
     Node,
 )
@@ -181,8 +180,6 @@ def input_of_unit(
     rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
     items, is_single = tuple([row[0].payload for row in rows]), (spec.map.batch or 1) == 1
     found = _value(items[0] if items else None) if is_single else Input(items=items)
-    if workflow.lacks_input and any(one.kind == ListKind.INPUT for one in spec.map.lists):
-        found = found._replace(lost=IN_WORKFLOW_INPUT)
     parts = spec.input
     if len(spec.map.lists) > 1:
         every = [Argument(ArgumentKind.ITEM, of=str(at or "")) for at in range(len(spec.map.lists))]
@@ -261,8 +258,9 @@ def _in_parts(
     nodes = dict.fromkeys([places[one.of] for one in parts if one.kind == ArgumentKind.NODE])
     needs_input = any(one.kind == ArgumentKind.INPUT for one in parts)
     if found.lost == NO_NODE:
-        lacks_input = needs_input and workflow.lacks_input
-        lost = IN_WORKFLOW_INPUT if lacks_input else _first_lost(tables, workflow, nodes)
+        lost = _first_lost(tables, workflow, nodes)
+        if lost == NO_NODE and needs_input and workflow.lacks_input:
+            lost = IN_WORKFLOW_INPUT
         found = found._replace(lost=lost)
     return found._replace(
         before=_given_by(tables, workflow, list(nodes), made),

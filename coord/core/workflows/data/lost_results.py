@@ -102,9 +102,9 @@ def input_warnings(
         ]
     if lost == IN_WORKFLOW_INPUT:
         return [
-            "a result that the parent workflow passed was deleted with its queue, so this task"
-            " reads it as missing. To compute it again, fork the parent at that result's node."
-            f" {FORK_REPEATS}"
+            "an ancestor of this workflow passed on a result that was deleted with its queue, so"
+            " this task may read it as missing. To compute it again, fork that ancestor at the"
+            f" result's node. {FORK_REPEATS}"
         ]
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
     if not spec.input and spec.args is None and not unit:

@@ -184,7 +184,12 @@ def _items_of(
     if source.kind == ListKind.INPUT:
         ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
         data = _value_at(ctx, workflow.parts or workflow.input, source.field)
-        return _split(ctx, data, _name_of(source))
+        items = _split(ctx, data, _name_of(source))
+        if workflow.lacks_input and _has_null(data, items):
+            raise _UnusableError(
+                Why.NOT_A_LIST, f"the node behind {_name_of(source)}{LIST_DELETED}"
+            )
+        return items
     place = tables.graph(workflow).places[source.of]
     if source.kind == ListKind.ITEMS:
         if not _has_items_elsewhere(ctx, tables, workflow, source.of):
@@ -199,6 +204,13 @@ def _items_of(
         return ()
     ctx.steps_left -= size_of(result) // _BYTES_A_STEP if source.field else 0
     return _split(ctx, _value_at(ctx, result, source.field), _name_of(source))
+
+
+def _has_null(data: bytes | None, items: Items) -> bool:
+    """Return whether a list, or one of its items, is what a deleted result reads as."""
+    return any(
+        isinstance(one, bytes) and is_null(one) for one in (data, *[i.payload for i in items])
+    )
 
 
 def _flattened(
