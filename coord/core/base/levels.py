@@ -106,6 +106,7 @@ new level. The level never goes down.
               gangs see the change of a limit with keys immediately;
               workflows react to background jobs in the same entry; a map records its lost tasks,
               and fails at an item that was deleted with its queue;
+              a child workflow records that its input lacks such a result;
               an erasure aborts retried handlers, and does not wait for an emptied journal;
               a purge releases child workflows in the order of their nodes
 

@@ -38,13 +38,7 @@ from coord.core.workflows.data.results import (
     single_result,
 )
 from coord.core.workflows.definitions.graph import NO_NODE, is_partial
-from coord.core.workflows.definitions.model import (
-    Argument,
-    ArgumentKind,
-    FactValue,
-    MapOver,
-    Node,
-)
+from coord.core.workflows.definitions.model import Argument, ArgumentKind, FactValue, MapOver, Node
 from coord.core.workflows.state.records import FlowNode, Parts, Workflow, has_ended, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables, parts_size, results_size
 

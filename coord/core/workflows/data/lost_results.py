@@ -69,6 +69,8 @@ def _may_add_data(tables: FlowTables, workflow: Workflow, place: int, unit: int)
     last = tables.nodes.get((workflow.serial, tail))
     if last is None or last.state is not NodeState.DONE:
         return True
+    if has_list(tables, workflow, tail):  # the map takes the task's own result instead
+        return False
     return (single_result(tables, workflow, tail) or b"") not in _EMPTY
 
 
