@@ -282,6 +282,28 @@ def test_a_map_of_children_does_not_miss_lists_of_empty_results(results, adds, d
     assert ("deleted with its queue" in nodes.shown("w").no_result) == (b"1" in results)
 
 
+@pytest.mark.parametrize(
+    ("own", "added", "is_open"),
+    [(b"null", b"null", True), (b"null", b"1", True), (b"1", b"null", False)],
+)
+def test_a_deleted_adder_is_judged_by_the_result_of_its_added_node(own, added, is_open):
+    nodes = Nodes()
+    nodes.define("kid", "p/queue=p", "k/<p/map=p/queue=k", "slow/<k/queue=slow", output="k")
+    nodes.start("plan", "c/<plan/map=plan/child=kid", output="c")
+    nodes.complete("q", items=1)
+    nodes.complete("p", items=1)
+    nodes.add("k", "x/queue=x", result=own)
+    if is_open:
+        nodes.delete("k")
+    nodes.run(CompleteTasks([CompleteItem(*task, added) for task in nodes.claim("x")]))
+    if not is_open:
+        nodes.delete("k")
+
+    nodes.add_restored_node()
+    nodes.complete("slow")
+    assert ("deleted with its queue" in nodes.shown("w").no_result) == (added == b"1")
+
+
 def test_the_output_misses_the_deleted_output_of_an_added_child():
     nodes = Nodes()
     nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")

@@ -48,8 +48,9 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
         node = tables.nodes.edit((serial, place))
         node.mark_lost(unit)
         if loses_result and node.results is None:
-            had_data = task.result not in _EMPTY or _may_add_data(tables, workflow, place, unit)
-            node.mark_result_lost(unit, had_data)
+            is_replaced = _last_added(tables, workflow, place, unit) != NO_NODE
+            node.mark_result_lost(unit, task.result not in _EMPTY and not is_replaced)
+            check_added_result(tables, workflow, place, unit)
         return
     if node is not None and node.task == task.serial:
         tables.nodes.edit((serial, place)).lost_data = task.result not in _EMPTY
@@ -60,29 +61,27 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
             check_added_result(tables, workflow, graph.parents[place], graph.units[place])
 
 
-def _may_add_data(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
-    """Return whether a map's task has added nodes whose result, which the map loses with that
-    task, is not known to be empty."""
+def _last_added(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> int:
+    """Return the added node whose result replaces that of a map's task; NO_NODE if there is none
+    so far."""
     tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
-    if tail == NO_NODE:
-        return False
     last = tables.nodes.get((workflow.serial, tail))
-    if last is None or last.state is not NodeState.DONE:
-        return True
-    if has_list(tables, workflow, tail):  # the map takes the task's own result instead
-        return False
-    return (single_result(tables, workflow, tail) or b"") not in _EMPTY
+    if last is None or last.state is not NodeState.DONE or has_list(tables, workflow, tail):
+        return NO_NODE
+    return tail
 
 
 def check_added_result(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> None:
     """Record if a map has lost the result that it takes from the nodes that one of its tasks has
     added. Until the last of these is done, that result may still be replaced."""
-    tail = tables.graph(workflow).tails.get((place, unit), NO_NODE)
-    last, key = tables.nodes.get((workflow.serial, tail)), (workflow.serial, place)
-    if last is None or last.state is not NodeState.DONE or has_list(tables, workflow, tail):
+    tail, key = _last_added(tables, workflow, place, unit), (workflow.serial, place)
+    if tail == NO_NODE or tables.nodes[key].results is not None:
         return
-    if tables.nodes[key].results is None and is_lost(tables, workflow, tail):
+    if is_lost(tables, workflow, tail):
         tables.nodes.edit(key).mark_result_lost(unit, has_lost_data(tables, workflow, tail))
+    elif tables.nodes[key].has_lost_result(unit):  # the map reaches it only through that task
+        had_data = (single_result(tables, workflow, tail) or b"") not in _EMPTY
+        tables.nodes.edit(key).mark_result_lost(unit, had_data)
 
 
 def input_warnings(
