@@ -143,7 +143,7 @@ async def test_result_raises_only_if_the_deletion_has_changed_it(cluster, route,
         assert list(await run.result()) == [None, None]
 
 
-ROUTES = ["child", "grandchild", "argument", "map of children", "next round"]
+ROUTES = ["child", "grandchild", "argument", "map in a child", "map of children", "next round"]
 
 
 @pytest.mark.parametrize("queue", ["rates", "other"])
@@ -166,7 +166,7 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
 
     @agent.workflow()
     def child(amount: Any):
-        return pay.node(amount)
+        return pay.map(amount) if route == "map in a child" else pay.node(amount)
 
     @agent.workflow()
     def outer(amount: Any, order: int = 0):
@@ -187,7 +187,7 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
         if route == "next round":
             one = round_.node(7)
             return one.loop(until=one.facts["done"], max_iterations=2)
-        rates = rate.node(1)
+        rates = rate.map([1]) if route == "map in a child" else rate.node(1)
         if route == "map of children":
             return items.map([1], amount=rates).after(tidy.node().after(rates))
         reader = outer.node(rates, 1) if route in ("grandchild", "argument") else child.node(rates)
@@ -204,13 +204,16 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
     )
 
 
-@pytest.mark.parametrize("source", ["one task", "a map", "another argument"])
-async def test_a_map_in_a_child_fails_if_its_list_was_deleted(cluster, paid, source):
+@pytest.mark.parametrize("depth", [1, 2])
+@pytest.mark.parametrize("amounts", ["deleted", None, [1, None]])
+async def test_a_map_in_a_child_fails_only_if_its_own_list_was_deleted(
+    cluster, paid, amounts, depth
+):
     agent = Agent()
 
     @agent.task(queue="prices")
-    async def price(amount: Any) -> Any:
-        return amount
+    async def prices() -> list[int]:
+        return ORDERS
 
     @agent.task()
     async def tidy() -> None:
@@ -225,17 +228,22 @@ async def test_a_map_in_a_child_fails_if_its_list_was_deleted(cluster, paid, sou
         return pay.map(amounts)
 
     @agent.workflow()
+    def outer(first: Any, second: Any):
+        return payouts.node(first, second)
+
+    @agent.workflow()
     def parent():
-        prices = price.map(ORDERS) if source == "a map" else price.node(ORDERS)
-        arguments = (ORDERS, prices) if source == "another argument" else (prices, 0)
-        return payouts.node(*arguments).after(tidy.node().after(prices))
+        lost = prices.node()
+        arguments = (lost, 0) if amounts == "deleted" else (amounts, lost)
+        return (payouts if depth == 1 else outer).node(*arguments).after(tidy.node().after(lost))
 
     cluster.work(agent, slots=1)
     run = await parent.start()
-    if source == "another argument":
-        await run.result()
-        assert paid == ORDERS
-    else:
+    if amounts == "deleted":
         with pytest.raises(WorkflowFailedError, match=r"input.amounts.*deleted with its queue"):
             await run.result()
-        assert not paid
+    else:
+        with capture_logs() as logs:
+            await run.result()
+        assert paid == (amounts or [])
+        assert not any("deleted with" in one["event"] for one in logs)

@@ -12,7 +12,13 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
 from coord.core.workflows.data.conditions import note_doubts_of_loop
-from coord.core.workflows.data.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
+from coord.core.workflows.data.inputs import (
+    MAX_INPUT_BYTES,
+    Input,
+    input_of,
+    input_of_unit,
+    lost_arguments,
+)
 from coord.core.workflows.data.lost_results import loss_of
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
@@ -25,7 +31,6 @@ from coord.core.workflows.data.results import (
     workflow_result,
     workflow_results,
 )
-from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import Argument, ArgumentKind, Child, Loop
 from coord.core.workflows.errors import definition_not_found, reason_of
 from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
@@ -99,7 +104,8 @@ def start_child(
     start = Start(_name_of(ctx, tables, workflow, place, unit), given, workflow.started_by)
     start.keys, start.requesters = keys, workflow.requesters
     start.parts, start.retention_ms = parts, workflow.retention_ms
-    start.retention_given, start.lacks_input = workflow.retention_given, found.lost != NO_NODE
+    start.retention_given = workflow.retention_given
+    start.lost_inputs = lost_arguments(tables, workflow, found)
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)

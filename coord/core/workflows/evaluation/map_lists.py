@@ -21,6 +21,7 @@ from coord.core.workflows.data.lost_results import (
     are_tasks_deleted,
     is_lost,
     is_unit_lost,
+    lacks_input,
 )
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
@@ -184,12 +185,9 @@ def _items_of(
     if source.kind == ListKind.INPUT:
         ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
         data = _value_at(ctx, workflow.parts or workflow.input, source.field)
-        items = _split(ctx, data, _name_of(source))
-        if workflow.lacks_input and _has_null(data, items):
-            raise _UnusableError(
-                Why.NOT_A_LIST, f"the node behind {_name_of(source)}{LIST_DELETED}"
-            )
-        return items
+        if data is not None and is_null(data) and lacks_input(workflow, source.field):
+            raise _UnusableError(Why.INPUT_DELETED, _name_of(source))
+        return _split(ctx, data, _name_of(source))
     place = tables.graph(workflow).places[source.of]
     if source.kind == ListKind.ITEMS:
         if not _has_items_elsewhere(ctx, tables, workflow, source.of):
@@ -204,13 +202,6 @@ def _items_of(
         return ()
     ctx.steps_left -= size_of(result) // _BYTES_A_STEP if source.field else 0
     return _split(ctx, _value_at(ctx, result, source.field), _name_of(source))
-
-
-def _has_null(data: bytes | None, items: Items) -> bool:
-    """Return whether a list, or one of its items, is what a deleted result reads as."""
-    return any(
-        isinstance(one, bytes) and is_null(one) for one in (data, *[i.payload for i in items])
-    )
 
 
 def _flattened(

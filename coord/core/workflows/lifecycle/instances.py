@@ -67,8 +67,8 @@ class Start:
         "depth",
         "input",
         "keys",
-        "lacks_input",
         "limits",
+        "lost_inputs",
         "name",
         "parent",
         "parts",
@@ -87,7 +87,7 @@ class Start:
         self.attributes: Facts = ()
         self.retention_ms = DEFAULT_RETENTION_MS
         self.retention_given = False
-        self.lacks_input = False
+        self.lost_inputs: tuple[str, ...] = ()
         self.parent = (0, 0, 0)
         self.depth = 1
         self.keys = RunKeys()
@@ -142,7 +142,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
         limits=start.limits,
         requesters=start.requesters,
         retention_given=start.retention_given,
-        lacks_input=start.lacks_input,
+        lost_inputs=start.lost_inputs,
     )
     # A run from before the feature level was raised keeps its rules, also in new children.
     parent = tables.workflows.get(start.parent[0])

@@ -447,7 +447,7 @@ def _start(ctx: Context, tables: FlowTables, source: Workflow, command: ForkWork
     start.retention_ms = source.retention_ms
     start.retention_given = source.retention_given
     start.parts, start.limits = source.parts, source.limits
-    start.lacks_input = source.lacks_input
+    start.lost_inputs = source.lost_inputs
     start.trace = merged_trace(ctx.level, command.trace, only_baggage(source.trace))
     has_changes = command.input is not None or bool(command.definition)
     authors = {*requesters_of(source), *([start.by] if has_changes else [])}

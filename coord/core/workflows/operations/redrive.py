@@ -74,6 +74,7 @@ _FINAL: Final[dict[int, Obstacle]] = {
     Why.NOT_A_LIST: Obstacle.LISTS,
     Why.UNEQUAL_LISTS: Obstacle.LISTS,
     Why.TOO_MANY_ITEMS: Obstacle.LISTS,
+    Why.INPUT_DELETED: Obstacle.LISTS,
 }
 
 _Found = tuple[Obstacle, str]

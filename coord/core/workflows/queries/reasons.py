@@ -51,6 +51,10 @@ _TEXTS: Final = {
         " small items, such as the names of blobs"
     ),
     Why.UNEQUAL_LISTS: "the lists of the map have different lengths ({}), so no item was run",
+    Why.INPUT_DELETED: (
+        "the map needs {}, a result of an ancestor workflow that was deleted with its queue: to"
+        f" compute it again, fork that ancestor at the result's node. {FORK_REPEATS}"
+    ),
     Why.TOO_MANY_ITEMS: (
         "{} exceeds a map's limit of 10,000 items or 4 MiB: use fewer items or smaller ones"
     ),

@@ -137,6 +137,7 @@ class Why(IntEnum):
     NOT_A_LIST = 60  # what a map is to work on, with this name
     UNEQUAL_LISTS = 61  # the lists of a map, with their lengths
     TOO_MANY_ITEMS = 62  # in the list with this name
+    INPUT_DELETED = 63  # the list with this name, in a workflow's input, was a deleted result
     LARGE_OPTION = 235  # as NO_VALUE, but the source is behind a pointer
     LARGE_LIST = 236  # as NOT_A_LIST, but it is behind a pointer
 
@@ -267,7 +268,7 @@ class Workflow:
     requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
     trace: str = ""  # see `coord.core.base.traces`
     retention_given: bool = False  # by its starter; from level 9 on
-    lacks_input: bool = False  # a result in its input had been deleted; from level 10 on
+    lost_inputs: tuple[str, ...] = ()  # arguments that lack a deleted result; from level 10 on
     # ---- derived
     extended_until_ms: int = 0  # see `coord.core.workflows.lifecycle.extending`
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`

@@ -256,7 +256,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.requesters,
         w.trace,
         w.retention_given,
-        w.lacks_input,
+        w.lost_inputs,
     )
 
 
@@ -278,6 +278,7 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     values[32] = values[32] and Turn(*values[32])
     values[39] = tuple([(name, value) for name, value in values[39]])
     values[40] = tuple(values[40])
+    values[43] = tuple(values[43])
     return row[0], Workflow(*values)
 
 
