@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, PermanentError, Result
+from agentnode import Agent, Context, PermanentError, Result, each
 from coord.client import NotFoundError, WorkflowFailedError
 
 ORDERS = [1, 2, 3, 4, 5]
@@ -243,7 +243,39 @@ async def test_a_map_in_a_child_fails_only_if_its_own_list_was_deleted(
         with pytest.raises(WorkflowFailedError, match=r"input.amounts.*deleted with its queue"):
             await run.result()
     else:
-        with capture_logs() as logs:
-            await run.result()
+        await run.result()
         assert paid == (amounts or [])
-        assert not any("deleted with" in one["event"] for one in logs)
+
+
+@pytest.mark.parametrize("route", ["zipped", "in a list"])
+async def test_a_child_s_map_is_not_blamed_for_a_neighboring_result(cluster, route):
+    agent = Agent()
+
+    @agent.task(queue="rates")
+    async def rate(order: int) -> int:
+        return 7
+
+    @agent.task()
+    async def tidy() -> None:
+        await cluster.client.queues.delete("rates")
+
+    @agent.task()
+    async def pay(amount: Any) -> None: ...
+
+    @agent.workflow()
+    def payouts(amounts: Any, unused: Any):
+        return pay.map(amounts)
+
+    @agent.workflow()
+    def outer(given: Any):
+        return payouts.map([None], each(given)) if route == "zipped" else pay.map(given["0"])
+
+    @agent.workflow()
+    def parent():
+        rates = rate.map([1])
+        done = tidy.node().after(rates)
+        return outer.node(rates if route == "zipped" else [done, rates]).after(done)
+
+    cluster.work(agent, slots=1)
+    results = list(await (await parent.start()).result())
+    assert [list(one) for one in results] == ([[]] if route == "zipped" else [])

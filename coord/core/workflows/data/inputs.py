@@ -25,7 +25,7 @@ from coord.core.base.values import Read, Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
 from coord.core.workflows.data.conditions import fact_of
-from coord.core.workflows.data.lost_results import IN_WORKFLOW_INPUT, has_lost_data, lacks_input
+from coord.core.workflows.data.lost_results import IN_WORKFLOW_INPUT, has_lost_data
 from coord.core.workflows.data.results import (
     ItemRow,
     Result,
@@ -96,7 +96,7 @@ def _of_task(tables: FlowTables, place: int, node: FlowNode, serial: int) -> Inp
 
 
 def _of_workflow(workflow: Workflow) -> Input:
-    lost = IN_WORKFLOW_INPUT if workflow.lost_inputs else NO_NODE
+    lost = NO_NODE if workflow.lost_inputs is None else IN_WORKFLOW_INPUT
     return Input(workflow.input, parts=workflow.parts, lost=lost)
 
 
@@ -104,26 +104,23 @@ def _first_lost(tables: FlowTables, workflow: Workflow, places: Iterable[int]) -
     return next((one for one in places if has_lost_data(tables, workflow, one)), NO_NODE)
 
 
-def _is_lost_input(workflow: Workflow, one: Argument) -> bool:
-    return one.kind == ArgumentKind.INPUT and lacks_input(workflow, one.of)
-
-
-def lost_arguments(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...]:
+def lost_arguments(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
     """Return the `Workflow.lost_inputs` of a child that is started with this input."""
     if found.lost == NO_NODE:
-        return ()
-    if not found.arguments:
-        is_passed_on = found.lost == IN_WORKFLOW_INPUT and not found.is_value and not found.items
-        return workflow.lost_inputs if is_passed_on else ("",)
-    places = tables.graph(workflow).places
-    names = [
-        one.name
-        for one in found.arguments
-        if _is_lost_input(workflow, one)
-        or (one.kind == ArgumentKind.NODE and has_lost_data(tables, workflow, places[one.of]))
-    ]
-    # Otherwise it is the item of a map, or the last result of a loop.
-    return tuple(dict.fromkeys(names)) or (found.arguments[0].name,)
+        return None
+    if found.arguments:
+        is_single = len(found.arguments) == 1
+        whole = [one for one in found.arguments if (one.name or is_single) and not one.in_list]
+        return tuple([one.name for one in whole if _is_deleted(tables, workflow, one)])
+    if found.lost != IN_WORKFLOW_INPUT:
+        return ("",) if found.is_value else ()
+    return () if found.is_value or found.items else workflow.lost_inputs
+
+
+def _is_deleted(tables: FlowTables, workflow: Workflow, one: Argument) -> bool:
+    if one.kind == ArgumentKind.NODE:
+        return has_lost_data(tables, workflow, tables.graph(workflow).places[one.of])
+    return one.kind == ArgumentKind.INPUT and one.of in (workflow.lost_inputs or ())
 
 
 def input_of(
@@ -203,8 +200,8 @@ def input_of_unit(
     rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
     items, is_single = tuple([row[0].payload for row in rows]), (spec.map.batch or 1) == 1
     found = _value(items[0] if items else None) if is_single else Input(items=items)
-    if workflow.lost_inputs and any(
-        one.kind == ListKind.INPUT and lacks_input(workflow, one.field) for one in spec.map.lists
+    if workflow.lost_inputs is not None and any(
+        one.kind == ListKind.INPUT for one in spec.map.lists
     ):
         found = found._replace(lost=IN_WORKFLOW_INPUT)
     parts = spec.input
@@ -286,7 +283,7 @@ def _in_parts(
     needs_input = any(one.kind == ArgumentKind.INPUT for one in parts)
     if found.lost == NO_NODE:
         lost = _first_lost(tables, workflow, nodes)
-        if lost == NO_NODE and any(_is_lost_input(workflow, one) for one in parts):
+        if lost == NO_NODE and needs_input and workflow.lost_inputs is not None:
             lost = IN_WORKFLOW_INPUT
         found = found._replace(lost=lost)
     return found._replace(

@@ -104,7 +104,7 @@ def input_warnings(
     if lost == IN_WORKFLOW_INPUT:
         return [
             "an ancestor of this workflow passed on a result that was deleted with its queue, so"
-            " this task reads it as missing. To compute it again, fork that ancestor at the"
+            " this task may read it as missing. To compute it again, fork that ancestor at the"
             f" result's node. {FORK_REPEATS}"
         ]
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
@@ -172,13 +172,6 @@ def has_lost_data(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     if node is None or not node.lost_data:
         return False
     return bool(node.lost_results) or are_tasks_deleted(tables, workflow, place)
-
-
-def lacks_input(workflow: Workflow, path: str = "") -> bool:
-    """Return whether a workflow's input, or one field of it, lacks a deleted result. An unnamed
-    argument stands for the whole input."""
-    name = path.partition(".")[0]
-    return any(not one or not name or one == name for one in workflow.lost_inputs)
 
 
 def loss_of(tables: FlowTables, workflow: Workflow, place: int) -> Loss:

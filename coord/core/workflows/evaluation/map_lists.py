@@ -21,7 +21,6 @@ from coord.core.workflows.data.lost_results import (
     are_tasks_deleted,
     is_lost,
     is_unit_lost,
-    lacks_input,
 )
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
@@ -185,7 +184,7 @@ def _items_of(
     if source.kind == ListKind.INPUT:
         ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
         data = _value_at(ctx, workflow.parts or workflow.input, source.field)
-        if data is not None and is_null(data) and lacks_input(workflow, source.field):
+        if source.field in (workflow.lost_inputs or ()) and data is not None and is_null(data):
             raise _UnusableError(Why.INPUT_DELETED, _name_of(source))
         return _split(ctx, data, _name_of(source))
     place = tables.graph(workflow).places[source.of]

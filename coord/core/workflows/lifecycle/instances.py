@@ -87,7 +87,7 @@ class Start:
         self.attributes: Facts = ()
         self.retention_ms = DEFAULT_RETENTION_MS
         self.retention_given = False
-        self.lost_inputs: tuple[str, ...] = ()
+        self.lost_inputs: tuple[str, ...] | None = None
         self.parent = (0, 0, 0)
         self.depth = 1
         self.keys = RunKeys()

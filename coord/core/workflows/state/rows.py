@@ -278,7 +278,7 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     values[32] = values[32] and Turn(*values[32])
     values[39] = tuple([(name, value) for name, value in values[39]])
     values[40] = tuple(values[40])
-    values[43] = tuple(values[43])
+    values[43] = None if values[43] is None else tuple(values[43])
     return row[0], Workflow(*values)
 
 
