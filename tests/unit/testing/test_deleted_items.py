@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, PermanentError, Result, each
+from agentnode import Agent, Context, PermanentError, Result, WorkflowEnd, each
 from coord.client import NotFoundError, WorkflowFailedError
+from tests.support.waiting import eventually
 
 ORDERS = [1, 2, 3, 4, 5]
 
@@ -279,3 +280,92 @@ async def test_a_child_s_map_is_not_blamed_for_a_neighboring_result(cluster, rou
     cluster.work(agent, slots=1)
     results = list(await (await parent.start()).result())
     assert [list(one) for one in results] == ([[]] if route == "zipped" else [])
+
+
+@pytest.mark.parametrize("queue", ["prices", "other"])
+@pytest.mark.parametrize("route", ["next round", "field of the input", "field of an argument"])
+async def test_a_child_s_map_fails_over_a_deleted_list_that_was_passed_on(
+    cluster, paid, route, queue
+):
+    agent = Agent()
+
+    @agent.task(queue="prices")
+    async def prices() -> Result[Any]:
+        return Result(ORDERS if route == "next round" else {"all": ORDERS}, facts={"done": False})
+
+    @agent.task()
+    async def tidy() -> None:
+        with suppress(NotFoundError):
+            await cluster.client.queues.delete(queue)
+
+    @agent.task()
+    async def pay(amount: int) -> None:
+        paid.append(amount)
+
+    @agent.workflow()
+    def payouts(amounts: Any, unused: Any):
+        last = prices.node().after(pay.map(amounts))
+        tidy.node().after(last)
+        return last
+
+    @agent.workflow()
+    def of_input(given: Any):
+        return payouts.node(given["all"], 0)
+
+    @agent.workflow()
+    def of_argument(given: Any, unused: Any):
+        return payouts.node(given["all"], 0)
+
+    @agent.workflow()
+    def parent():
+        if route == "next round":
+            one = payouts.node([], 0)
+            return one.loop(until=one.facts["done"], max_iterations=2)
+        lost = prices.node()
+        child = of_input.node(lost) if route == "field of the input" else of_argument.node(lost, 0)
+        return child.after(tidy.node().after(lost))
+
+    cluster.work(agent, slots=1)
+    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
+    assert paid == ([] if queue == "prices" else ORDERS)
+    assert ("the map needs input.amounts" in ended.error) == (queue == "prices"), ended.error
+
+
+@pytest.mark.parametrize("reader", ["task", "handler"])
+async def test_a_child_s_warning_names_the_nearest_loss(cluster, reader):
+    agent, got = Agent(), []
+
+    @agent.task(queue="rates")
+    async def rate() -> int:
+        return 7
+
+    @agent.task()
+    async def tidy() -> None:
+        await cluster.client.queues.delete("rates")
+
+    @agent.task()
+    async def pay(amount: Any, fee: Any) -> None:
+        got.append(fee)
+
+    @agent.task()
+    async def report(end: WorkflowEnd) -> None:
+        got.append(end.input["unused"])
+
+    @agent.workflow(**({"on_exit": report} if reader == "handler" else {}))
+    def child(amounts: Any, unused: Any):
+        fee = rate.node()
+        return fee if reader == "handler" else pay.map(amounts, fee).after(tidy.node().after(fee))
+
+    @agent.workflow()
+    def parent():
+        lost = rate.node()
+        return child.node([1], lost).after(tidy.node().after(lost))
+
+    cluster.work(agent, slots=1)
+    with capture_logs() as logs:
+        await cluster.client.workflows.wait((await parent.start()).workflow_id)
+        await eventually(lambda: got)
+    said = " ".join(one["event"] for one in logs)
+    assert got == [None]
+    assert ("an ancestor of this workflow" in said) == (reader == "handler")
+    assert ("the results of node 'rate'" in said) == (reader == "task")

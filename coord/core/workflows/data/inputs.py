@@ -120,7 +120,9 @@ def lost_arguments(tables: FlowTables, workflow: Workflow, found: Input) -> tupl
 def _is_deleted(tables: FlowTables, workflow: Workflow, one: Argument) -> bool:
     if one.kind == ArgumentKind.NODE:
         return has_lost_data(tables, workflow, tables.graph(workflow).places[one.of])
-    return one.kind == ArgumentKind.INPUT and one.of in (workflow.lost_inputs or ())
+    if one.kind == ArgumentKind.INPUT:  # a field is lost with the argument or input that holds it
+        return any(name in ("", one.of.partition(".")[0]) for name in workflow.lost_inputs or ())
+    return one.kind == ArgumentKind.VALUE and bool(one.of)  # see `_of_next_time`
 
 
 def input_of(
@@ -172,8 +174,9 @@ def _of_next_time(
     if last.before:
         tail = tables.graph(workflow).nodes[node.tail_before].name
         replaced = Argument(ArgumentKind.NODE, first, of=tail)
-    else:
-        replaced = Argument(ArgumentKind.VALUE, first, value=last.payload or b"null")
+    else:  # `of` names the node if the value stands in for its deleted result
+        lost = "" if last.lost == NO_NODE else spec.name
+        replaced = Argument(ArgumentKind.VALUE, first, lost, last.payload or b"null")
     made = node.task if is_partial(spec) else 0
     return _in_parts(tables, workflow, (replaced, *others), Input(lost=last.lost), made)
 

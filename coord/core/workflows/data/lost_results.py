@@ -34,6 +34,12 @@ FORK_REPEATS: Final = "The fork runs all later nodes again, so their side effect
 IN_WORKFLOW_INPUT: Final = -2
 """In the place of a node: the result was already missing from the input of the workflow."""
 
+LOST_IN_ANCESTOR: Final = (
+    "an ancestor of this workflow passed on a result that was deleted with its queue, so this task"
+    " may read it as missing. To compute it again, fork that ancestor at the result's node."
+    f" {FORK_REPEATS}"
+)
+
 _EMPTY: Final = (b"", b"null")
 
 
@@ -101,17 +107,12 @@ def input_warnings(
             f"the result of node {spec.name!r} was deleted with its queue, so its compensation gets"
             " an empty input. Check that the work was undone"
         ]
-    if lost == IN_WORKFLOW_INPUT:
-        return [
-            "an ancestor of this workflow passed on a result that was deleted with its queue, so"
-            " this task may read it as missing. To compute it again, fork that ancestor at the"
-            f" result's node. {FORK_REPEATS}"
-        ]
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
     if not spec.input and spec.args is None and not unit:
         names = [edge.node for edge in spec.after]
-    for name in names if lost == NO_NODE else [graph.nodes[lost].name]:
-        if lost != NO_NODE or is_lost(tables, workflow, graph.places[name]):
+    is_known = lost not in (NO_NODE, IN_WORKFLOW_INPUT)
+    for name in [graph.nodes[lost].name] if is_known else names:
+        if is_known or is_lost(tables, workflow, graph.places[name]):
             return [
                 f"the results of node {name!r} were deleted with their queue, so this task reads"
                 " them as missing. To compute them again, fork the workflow at that node."
@@ -122,7 +123,7 @@ def input_warnings(
                 f"child workflow {name!r} has no result, because its output node failed or was"
                 " skipped, so this task gets an empty one. Give it an output node that always runs"
             ]
-    return []
+    return [LOST_IN_ANCESTOR] if lost == IN_WORKFLOW_INPUT else []
 
 
 def is_task_deleted(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:

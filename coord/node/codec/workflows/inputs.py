@@ -20,6 +20,7 @@ from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task,
 from coord.core.workflows.data.lost_results import (
     FORK_REPEATS,
     ITEM_DELETED,
+    LOST_IN_ANCESTOR,
     input_warnings,
     lost_list,
 )
@@ -105,6 +106,8 @@ def part_of(
     workflow = tables.workflows[task.flow.workflow]
     if message.is_handler:
         message.is_value = True
+        if workflow.lost_inputs is not None:
+            message.warnings.append(LOST_IN_ANCESTOR)
         payload = _handler_payload(state, workflow, read)
         return payload, len(payload) // _JSON_BYTES_A_RESULT
     if task.flow.unit >= 0:
