@@ -332,7 +332,7 @@ async def test_a_child_s_map_fails_over_a_deleted_list_that_was_passed_on(
 
 
 @pytest.mark.parametrize("reader", ["task", "handler"])
-async def test_a_child_s_warning_names_the_nearest_loss(cluster, reader):
+async def test_a_loss_in_an_ancestor_does_not_hide_one_in_the_child(cluster, reader):
     agent, got = Agent(), []
 
     @agent.task(queue="rates")
@@ -367,5 +367,42 @@ async def test_a_child_s_warning_names_the_nearest_loss(cluster, reader):
         await eventually(lambda: got)
     said = " ".join(one["event"] for one in logs)
     assert got == [None]
-    assert ("an ancestor of this workflow" in said) == (reader == "handler")
+    assert "an ancestor of this workflow" in said
     assert ("the results of node 'rate'" in said) == (reader == "task")
+
+
+async def test_a_child_s_map_fails_over_a_deleted_entry_of_a_list(cluster):
+    agent = Agent()
+
+    @agent.task(queue="prices")
+    async def prices(order: int) -> list[int]:
+        return ORDERS
+
+    @agent.task()
+    async def tidy() -> None:
+        await cluster.client.queues.delete("prices")
+
+    @agent.task()
+    async def pay(amount: int) -> None: ...
+
+    @agent.workflow()
+    def quote(order: int):
+        found = prices.node(order)
+        tidy.node().after(found)
+        return found
+
+    @agent.workflow()
+    def payouts(amounts: Any, unused: Any):
+        return pay.map(amounts)
+
+    @agent.workflow()
+    def first(quotes: Any, unused: Any):
+        return payouts.node(quotes["0"], 0)
+
+    @agent.workflow()
+    def parent():
+        return first.node(quote.map([1]), 0)
+
+    cluster.work(agent, slots=1)
+    with pytest.raises(WorkflowFailedError, match=r"input.amounts.*deleted with its queue"):
+        await (await parent.start()).result()

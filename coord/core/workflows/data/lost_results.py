@@ -110,20 +110,23 @@ def input_warnings(
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
     if not spec.input and spec.args is None and not unit:
         names = [edge.node for edge in spec.after]
-    is_known = lost not in (NO_NODE, IN_WORKFLOW_INPUT)
+    inherited = [LOST_IN_ANCESTOR] if lost == IN_WORKFLOW_INPUT else []
+    is_known = lost != NO_NODE and not inherited
     for name in [graph.nodes[lost].name] if is_known else names:
         if is_known or is_lost(tables, workflow, graph.places[name]):
             return [
                 f"the results of node {name!r} were deleted with their queue, so this task reads"
                 " them as missing. To compute them again, fork the workflow at that node."
-                f" {FORK_REPEATS}"
+                f" {FORK_REPEATS}",
+                *inherited,
             ]
         if _is_child_without_result(tables, workflow, graph.places[name]):
             return [
                 f"child workflow {name!r} has no result, because its output node failed or was"
-                " skipped, so this task gets an empty one. Give it an output node that always runs"
+                " skipped, so this task gets an empty one. Give it an output node that always runs",
+                *inherited,
             ]
-    return [LOST_IN_ANCESTOR] if lost == IN_WORKFLOW_INPUT else []
+    return inherited
 
 
 def is_task_deleted(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> bool:
