@@ -455,6 +455,11 @@ class Backlog(LaneOrder):
         if not self._size:
             self._clear_only()
 
+    def close(self) -> None:
+        """Break the reference cycles of an empty backlog whose queue is deleted."""
+        for one in (self, *self.views):
+            one.drop_empty_lane()
+
     def _note_only(self) -> None:
         if self.only is not None or len(self.classes) != 1:
             return

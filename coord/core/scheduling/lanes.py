@@ -165,8 +165,9 @@ class Section(AtGate):
         "takeable",
     )
 
-    def __init__(self, of: SchedulingClass, gates: tuple[Gate, ...]) -> None:
-        self.of = of
+    of: SchedulingClass  # not set in the top section: the cycle would outlive a dropped class
+
+    def __init__(self, gates: tuple[Gate, ...]) -> None:
         self.gates = gates
         self.order: SortedKeys[Place] = SortedKeys()  # a place for each tenant with open lanes
         self.shares: dict[str, Share] = {}
@@ -241,7 +242,7 @@ class SchedulingClass:
         self.lanes: dict[LaneKey, Lane] = {}
         # ---- from its second lane on
         self.sorted: SortedKeys[LaneKey] | None = None  # the keys of its lanes
-        self.top = Section(self, ())
+        self.top = Section(())
         self.sections: dict[tuple[Gate, ...], Section] = {}  # the others; none is empty
         self.aside: dict[Section, None] = {}  # those of them that stand aside
         self.size = 0
@@ -289,7 +290,8 @@ class LaneOrder:
                     self._note_crowd(gate, crowded=True)
 
     def _open_section(self, of: SchedulingClass, gates: tuple[Gate, ...]) -> Section:
-        section = Section(of, gates)
+        section = Section(gates)
+        section.of = of
         for gate in gates:
             gate.waiting[section] = None
             gate.wide = gate.wide or len(gate.waiting) > _MANY

@@ -415,6 +415,7 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
         remaining += queue.ready.tenants.clear(command.limit - deleted)
     if not remaining:
         forget_reorder(tables, name)
+        queue.ready.close()
         leave_namespace(tables, tables.queues.remove(name))
         tables.declared.remove_idle(name)
         forget_retries(tables, name)
