@@ -24,6 +24,7 @@ from coord.node.history.copier import Copier
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.rpc.server import RpcServer, ServerSettings
 from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.disposal import Disposal
 from coord.node.runtime.gc import ScheduledGc
 from coord.node.runtime.logs import set_up_logs
 from coord.node.runtime.proposer import ProposerLimits
@@ -84,6 +85,7 @@ class Node:
         self.security: NodeSecurity | None = None
         self._watching: list[asyncio.Task[None]] = []
         self._gc = ScheduledGc()
+        self._disposal = Disposal()
         self._stopping = asyncio.Event()
         self._hurry = asyncio.Event()
         self._fatal: BaseException | None = None
@@ -117,6 +119,7 @@ class Node:
         self._gc.start()
         security = self.security
         self._watching.append(asyncio.create_task(return_memory(), name="return-memory"))
+        self._watching.append(asyncio.create_task(self._disposal.run(), name="disposal"))
         if security is not None:
             security.ask_leader = self.server.ask_for_certificate
             self._watching.append(asyncio.create_task(security.watch(), name="certificate-watch"))
@@ -148,6 +151,8 @@ class Node:
             self.security = self._load_security()
             clock = ClusterClock(self._machine.monotonic_ns, self._machine.wall_ns)
             self._server = server = RpcServer(self._settings(), self._make_replicator, clock)
+            self._disposal.watch(server.state_machine.state)
+            server.state_machine.on_loaded(self._disposal.watch)
             if self.security is not None:
                 self.security.certificates.is_revoked = lambda serial: is_certificate_revoked(
                     server.state_machine.state, f"{serial:x}"

@@ -249,6 +249,7 @@ class RpcServer:
             self._state(), self.leadership.members.values(), command, user=user
         )
         self.state_machine.on_applied(lambda _: self.backend.quota.on_applied(self._state()))
+        self.state_machine.on_restored(lambda: self.backend.quota.on_applied(self._state()))
         self._services = [make(self.backend) for make in services]
         self._methods = method_table(self.backend, self._services)
         self._dispatcher.add(self._methods.values())

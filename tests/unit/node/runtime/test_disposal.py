@@ -1,0 +1,166 @@
+"""A node frees what its state drops, and the whole state once a snapshot has replaced it."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from coord.core.machine import Machine
+from coord.core.state import State
+from coord.node.runtime import disposal
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.disposal import Disposal
+from coord.node.runtime.state_machine import ReplicatedStateMachine
+from tests.support.core_scenario import CoreScenario
+from tests.support.cycles import without_collector
+from tests.support.disk_nodes import DiskNodes
+from tests.support.scenario_files import read_scenarios
+from tests.support.waiting import eventually
+from tests.unit.node.runtime.test_state_machine import chunks_of, entry
+
+FILES = sorted((Path(__file__).parents[3] / "scenario" / "core").glob("*.txt"))
+
+
+@pytest.fixture(autouse=True)
+def short_period(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disposal, "_PERIOD_S", 0.001)
+
+
+@pytest.fixture
+async def freeing() -> AsyncIterator[Disposal]:
+    found = Disposal()
+    running = asyncio.create_task(found.run())
+    yield found
+    assert not running.done(), running.result()
+    running.cancel()
+
+
+class Witness:
+    """One record of a state, which shows whether its table is still in memory."""
+
+    def __init__(self, state: State) -> None:
+        self.record = next(state.tasks.values())
+
+    def is_freed(self) -> bool:
+        alone = [object()]
+        return sys.getrefcount(self.record) == sys.getrefcount(alone[0])
+
+
+def replica_with(tasks: int, freeing: Disposal) -> ReplicatedStateMachine:
+    replica = ReplicatedStateMachine(ClusterClock())
+    freeing.watch(replica.state)
+    replica.on_loaded(freeing.watch)
+    for index in range(tasks // 100):
+        replica.apply(index + 1, 1, entry(700, *["q"] * 100))
+    return replica
+
+
+async def until_others_are_freed(freeing: Disposal) -> None:
+    """Return once every state that is unused by now has been freed."""
+    replica = replica_with(100, freeing)
+    witness = Witness(replica.state)
+    del replica
+    await eventually(witness.is_freed)
+
+
+class Unchecked(CoreScenario):
+    """The checks would build further states."""
+
+    def _check(self, before: object) -> None:
+        pass
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+async def test_no_scenario_leaves_a_cycle_behind(
+    path: Path, freeing: Disposal, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    build = Machine.__init__
+
+    def watched(machine: Machine, *args, **options) -> None:
+        build(machine, *args, **options)
+        freeing.watch(machine.state)
+
+    monkeypatch.setattr(Machine, "__init__", watched)
+    with without_collector() as leaked:
+        for scenario in read_scenarios(path):
+            for share in (2, 1):  # most scenarios end with little work in progress
+                run = Unchecked()
+                for step in scenario.steps[: len(scenario.steps) // share]:
+                    run.run(step.command)
+                del run
+        await until_others_are_freed(freeing)
+        assert leaked() == set()
+
+
+async def test_a_state_is_freed_only_after_its_last_reader(freeing: Disposal) -> None:
+    replica = replica_with(1_000, freeing)
+    witness, expected = Witness(replica.state), list(chunks_of(replica))
+    reading = chunks_of(replica)
+    first = next(reading)
+    replica.restore(expected)
+    await until_others_are_freed(freeing)
+    assert not witness.is_freed()
+    assert [first, *reading] == expected
+    await eventually(witness.is_freed)
+    assert list(chunks_of(replica)) == expected
+
+
+async def test_an_abandoned_install_is_freed(freeing: Disposal) -> None:
+    replica = replica_with(1_000, freeing)
+    expected, loaded = list(chunks_of(replica)), []
+    replica.on_loaded(lambda state: loaded.append(Witness(state)))
+    replica.load(expected)
+    (witness,) = loaded
+    await eventually(witness.is_freed)
+    assert list(chunks_of(replica)) == expected
+
+
+async def test_a_large_state_is_freed_in_many_turns_of_the_loop(freeing: Disposal) -> None:
+    replica = replica_with(20_000, freeing)
+    blocks = [sys.getallocatedblocks()]
+    witness = Witness(replica.state)
+    del replica
+    async with asyncio.timeout(30):
+        while not witness.is_freed():
+            await asyncio.sleep(0)
+            blocks.append(sys.getallocatedblocks())
+    drops = [before - after for before, after in pairwise(blocks)]
+    assert max(drops) < sum(drops) / 3
+
+
+@pytest.mark.slow
+async def test_a_follower_frees_the_state_that_the_leaders_snapshot_replaces(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    load, replaced = ReplicatedStateMachine.load, []
+
+    def noting(replica: ReplicatedStateMachine, *args):
+        if len(replica.state.tasks):
+            replaced.append(Witness(replica.state))
+        return load(replica, *args)
+
+    async with DiskNodes(tmp_path, 3, snapshot_entries=100, keep_entries=1) as cluster:
+        await cluster.serving()
+        name = next(
+            one for one in cluster.ids if not cluster.nodes[one].server.leadership.is_leader
+        )
+        async with cluster.client(*[one for one in cluster.ids if one != name]) as client:
+            for number in range(600):
+                await client.tasks.submit("q", b"x")
+                if number == 250:
+                    await eventually(lambda: any(cluster.data(name).glob("snapshots/*.snapshot")))
+                    await cluster.stop(name)
+            monkeypatch.setattr(ReplicatedStateMachine, "load", noting)
+            await cluster.serving(name)
+            replica = cluster.nodes[name].server.state_machine
+            await eventually(lambda: len(replica.state.tasks) == 600)
+            assert replaced
+            await eventually(lambda: all(one.is_freed() for one in replaced))
+            await client.tasks.submit("q", b"x")
+            await eventually(lambda: len(replica.state.tasks) == 601)
