@@ -13,7 +13,6 @@ from coord.node.codec.snapshot import decode_snapshot
 from coord.node.codec.values import OnRefs, each_ref, plain_of
 from coord.node.history.archive import ArchiveReader
 from coord.node.history.records import DamagedError
-from coord.node.runtime.gc import building
 from coord.storage.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.storage.backup.format import BackupReader
 from coord.storage.backup.manifest import Summary
@@ -37,8 +36,7 @@ def load_state(
     copies them. Raises BackupError."""
     check_level(reader)
     try:
-        with building():
-            machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_refs))
+        machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_refs))
     except (BackupError, MemoryError, OSError):
         raise
     except Exception as error:  # rows of any shape can have valid checksums
