@@ -70,7 +70,10 @@ class Rules:
         self._audit.refused(
             call, error, _one_name(hidden) if subject_of is None else subject_of(request)
         )
-        raise error
+        try:
+            raise error
+        finally:
+            del error  # or it would form a cycle with this frame, which holds the state
 
     def caller(self, call: Call) -> Grants | None:
         """Return what the caller of a call may do and owns, or None if no rules hold for it."""

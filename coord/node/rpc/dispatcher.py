@@ -26,6 +26,7 @@ from coord.node.rpc.status import abort, like_etcd, replication_failure
 from coord.node.rpc.streams.answer_room import AnswerRoom
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, Code
+from coord.node.runtime.gc import drop_frames
 from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.shares import Shares
 from coord.replication.port import (
@@ -200,10 +201,9 @@ class Dispatcher(grpc.GenericRpcHandler):
         except asyncio.CancelledError:
             self.counts.failed(method.path, call, began, Code.CANCELLED)
             raise
-        except CallError as error:
-            failure = error
-        except ReplicationError as error:
-            failure = replication_failure(error)
+        except (CallError, ReplicationError) as error:
+            failure = error if isinstance(error, CallError) else replication_failure(error)
+            drop_frames(error)
         except Exception:
             kind = f"call.failed {method.path}"
             self._limiter.log(self._log.exception, "call.failed", kind=kind, method=method.path)
@@ -306,6 +306,7 @@ class Dispatcher(grpc.GenericRpcHandler):
                 problem = errors.no_leader()
             except WriteBlockedError as error:
                 problem = replication_failure(error)
+                drop_frames(error)
                 if error.reason == WriteBlock.DISK_FULL:
                     raise problem from None
             except NotLeaderError:
@@ -314,6 +315,7 @@ class Dispatcher(grpc.GenericRpcHandler):
                     raise problem from None
             except RerouteError as error:
                 problem, contact = error.problem, error.contact
+                drop_frames(error)
             now = loop.time()
             # After a long poll that had contact for a while, the time limit starts again.
             if give_up_at is None or (contact and now - attempted_at > self._leader_wait_s):

@@ -21,6 +21,7 @@ from coord.core.domains import shown_metadata, text_of
 from coord.core.kv.lease_commands import TTL_TOO_LARGE
 from coord.node.runtime import errors
 from coord.node.runtime.errors import DOMAIN, OWN_MESSAGE, CallError, Code, ServiceReason
+from coord.node.runtime.gc import drop_frames
 from coord.pb import errors_pb2, stream_pb2
 from coord.replication.port import (
     BusyError,
@@ -196,9 +197,12 @@ async def abort(context: Any, error: CallError) -> NoReturn:
     """End the call with the status and the details of the error. Always raises, to leave the
     handler."""
     details = error.details or details_of(error)
+    drop_frames(error)
     try:
         await context.abort(grpc_code(error.code), error.message, ((DETAILS_KEY, details),))
-    except grpc.aio.AbortError:
+    except grpc.aio.AbortError as aborted:
+        # gRPC stores it in the context, and it gains frames until it has left the handler.
+        asyncio.get_running_loop().call_soon(drop_frames, aborted)
         raise
     except grpc.aio.BaseError:
         # The caller has disconnected meanwhile, so there is nobody to tell and nothing to log.

@@ -7,7 +7,8 @@ collections are never automatic, and young ones are kept small. From time to tim
 collects the objects that have become old since the last time, unless there are so many that they
 can only be the growth of the state. The remaining objects are frozen: the collector ignores them
 from then on. Reference counts still free them; only a cycle that becomes garbage after it was
-frozen is never freed.
+frozen is never freed. So code that drops a long-lived object must break its cycles, as
+`coord.node.runtime.disposal` does for a whole state.
 """
 
 from __future__ import annotations
@@ -62,8 +63,7 @@ class ScheduledGc:
         collections = _middle_collections() - self._seen
         if not collections:
             return
-        if collections <= _QUICK_COLLECTIONS:
-            gc.collect()
+        gc.collect(2 if collections <= _QUICK_COLLECTIONS else 1)
         gc.freeze()
         self._seen = _middle_collections()
 
@@ -88,6 +88,16 @@ def building() -> Iterator[None]:
         gc.freeze()
     finally:
         gc.enable()
+
+
+def drop_frames(error: BaseException) -> None:
+    """Remove the traceback and the causes of an error that will not be logged. Their frames often
+    refer to the error, and such a cycle keeps a whole request in memory."""
+    causes = (error.__cause__, error.__context__)
+    error.__traceback__ = error.__cause__ = error.__context__ = None
+    for cause in causes:
+        if cause is not None:
+            drop_frames(cause)
 
 
 def _middle_collections() -> int:

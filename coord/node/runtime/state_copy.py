@@ -73,10 +73,10 @@ class StateCopy:
 
     def __init__(self, state: State) -> None:
         self._rows = _DigestedRows(StateView(state))
-        self._encoder = SnapshotEncoder(self._rows, self._note)
         self._chunks: list[bytes] = []
         # Sizes by key, split by the first byte so that no dict takes long to grow or sort.
         self._sizes: list[dict[bytes, int]] = [{} for _ in range(256)]
+        self._encoder = SnapshotEncoder(self._rows, partial(_note_sizes, self._sizes))
 
     async def parts(
         self, read_values: ReadValues, pace: Pace | None = None
@@ -114,10 +114,6 @@ class StateCopy:
             self._chunks.append(chunk)
         return chunk is not None
 
-    def _note(self, refs: bytes) -> None:
-        for key, size, _ in PACKED_REF.iter_unpack(refs):
-            self._sizes[key[0]][key] = size
-
     def _key_batches(self) -> Iterator[list[bytes]]:
         keys: list[bytes] = []
         total = 0
@@ -131,6 +127,11 @@ class StateCopy:
             sizes.clear()
         if keys:
             yield keys
+
+
+def _note_sizes(sizes: list[dict[bytes, int]], refs: bytes) -> None:
+    for key, size, _ in PACKED_REF.iter_unpack(refs):
+        sizes[key[0]][key] = size
 
 
 def _add_values(part: pb.BackupPart, keys: Sequence[bytes], stored: Sequence[bytes]) -> bool:

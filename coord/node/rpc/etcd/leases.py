@@ -142,6 +142,7 @@ class KeepAliveStream(EtcdStream):
     async def close(self) -> None:
         await super().close()
         self._answering.cancel()
+        del self._answering
         while not self._renewals.empty():
             self._renewals.get_nowait().cancel()
 

@@ -73,6 +73,7 @@ class Outgoing:
         finally:  # gRPC cancels the call when its client disconnects
             if writer is not None:
                 writer.cancel()
+            self._writer = self.on_idle = None  # both refer back to this object
             self._account.close()
 
     async def _run(self) -> None:

@@ -153,6 +153,7 @@ class _ReaderStream(_OutputStream):
         for name in list(self._readers):
             self._end(name)
         self._output.leave(self._feed)
+        self._feed.deliver = lambda: None
 
     def _begin(self, state: State, task: pb.FollowTask) -> None:
         if task.id in self._readers:

@@ -24,6 +24,7 @@ from coord.node.rpc.streams.callers import StreamCallers
 from coord.node.rpc.streams.outgoing import Outgoing
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError
+from coord.node.runtime.gc import drop_frames
 from coord.node.runtime.parts import Part
 
 AuthenticateStream = Callable[[str, Any], Awaitable[Caller]]
@@ -67,6 +68,7 @@ class StreamHandle:
     def fail(self, error: CallError) -> None:
         """End the stream with an error, because this node can do nothing more for the client."""
         if not self.failed.done():
+            drop_frames(error)
             self.failed.set_exception(error)
 
 
@@ -84,7 +86,8 @@ class Stream:
         """Tell the client to use another node, because this one is shutting down."""
 
     async def close(self) -> None:
-        """Cancel everything in progress, because the stream is over, for whatever reason."""
+        """Cancel everything in progress, because the stream is over, for whatever reason. It
+        must also break the stream's reference cycles: see `coord.node.runtime.gc`."""
 
 
 AnyStream = TypeVar("AnyStream", bound=Stream)
@@ -207,7 +210,9 @@ class StreamHost:
         reader.cancel()
         handle.failed.cancel()
         try:
-            await asyncio.gather(reader, handle.failed, return_exceptions=True)
-            await stream.close()
+            try:
+                await asyncio.gather(reader, handle.failed, return_exceptions=True)
+            finally:  # gRPC cancels the call when its client disconnects
+                await stream.close()
         finally:
             await handle.outgoing.close()

@@ -38,7 +38,7 @@ from coord.node.rpc.streams.credit import Credit, CreditError
 from coord.node.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, ServiceReason
-from coord.node.runtime.lease_watch import Ending, LeaseWatch, Lost, Tell
+from coord.node.runtime.lease_watch import Ending, LeaseWatch, Lost
 from coord.node.runtime.parts import Leadership
 from coord.pb import session_pb2
 from coord.pb import task_pb2 as tasks
@@ -175,7 +175,6 @@ class _WorkerStream(Stream):
         self._doubtful: set[int] = set()  # interrupted claims that may have succeeded
         self._requests: dict[int, asyncio.Task[None]] = {}  # by sequence
         self._held: dict[tuple[str, int], None] = {}  # watched leases, the oldest first
-        self._tell: Tell = self._say_news
         self._stopping = self._stopped = False
 
     @property
@@ -222,7 +221,7 @@ class _WorkerStream(Stream):
         for task in work:
             task.cancel()
         for task_id, token in self._held:
-            self._streams.leases.unwatch(task_id, token, self._tell, self._namespace)
+            self._streams.leases.unwatch(task_id, token, self._say_news, self._namespace)
         self._held.clear()
         self._streams.forget(self.session_id, self)
         await asyncio.gather(*work, return_exceptions=True)
@@ -459,11 +458,11 @@ class _WorkerStream(Stream):
             # Probably settled outside this stream. If not, a heartbeat will report the loss.
             self._unwatch(*next(iter(self._held)))
         self._held[task_id, token] = None
-        self._streams.leases.watch(task_id, token, self._tell, self._namespace)
+        self._streams.leases.watch(task_id, token, self._say_news, self._namespace)
 
     def _unwatch(self, task_id: str, token: int) -> None:
         if self._held.pop((task_id, token), self) is None:
-            self._streams.leases.unwatch(task_id, token, self._tell, self._namespace)
+            self._streams.leases.unwatch(task_id, token, self._say_news, self._namespace)
 
     def _say_news(self, news: Lost | Ending) -> None:
         if isinstance(news, Lost):

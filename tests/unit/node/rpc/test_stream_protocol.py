@@ -200,3 +200,29 @@ async def test_interceptors_see_who_opens_a_stream() -> None:
     async with local_node(wiring=wiring) as node:
         assert await Client(node).refusal() == ("INVALID_ARGUMENT", "not for you")
         assert not echoes(node).closed
+
+
+async def test_a_stream_is_closed_if_its_call_is_cancelled_while_it_ends(
+    node: LocalNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """gRPC cancels the call when a client disconnects."""
+    open_stream, calls = Echoes.open, []
+
+    def noting_the_call(service: Echoes, handle: StreamHandle) -> Echo:
+        calls.append(asyncio.current_task())
+        return open_stream(service, handle)
+
+    async def until_the_end(stream: Echo, message: object) -> None:
+        stream.handle.fail(errors.shutting_down())
+        try:
+            await asyncio.Future()
+        finally:
+            calls[0].cancel()
+
+    monkeypatch.setattr(Echoes, "open", noting_the_call)
+    monkeypatch.setattr(Echo, "on_message", until_the_end)
+    client = Client(node)
+    await client.say("hello")
+    await eventually(lambda: calls and calls[0].done())
+    assert echoes(node).closed == 1
+    client.rpc.cancel()

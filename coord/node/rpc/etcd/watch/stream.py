@@ -395,6 +395,9 @@ class WatchStream(EtcdStream):
             await asyncio.wait({self._writer}, timeout=LAST_WRITE_S)  # see `Outgoing.close`
         finally:
             self._writer.cancel()
+            del self._writer
+            self._ready.clear()
+            self._parked.clear()
 
     def _remove_some(self) -> None:
         for _ in range(min(len(self._watchers), _CLOSED_PER_TURN)):

@@ -1,0 +1,48 @@
+"""Reference cycles that a node would never free, and tables that it frees too early."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_STATE: Final = "tests/unit/node/runtime/test_disposal.py"
+_CALLS: Final = "tests/unit/node/rpc/test_ended_calls.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "replaced-state-stays-in-memory",
+        "coord/node/node.py",
+        "server.state_machine.on_loaded(self._disposal.watch)",
+        "pass",
+        _STATE,
+    ),
+    mutant(
+        "state-is-freed-under-its-view",
+        "coord/core/snapshot.py",
+        "self._state: State | None = state",
+        "self._state: State | None = None",
+        _STATE,
+    ),
+    mutant(
+        "deleted-queue-leaves-its-backlog",
+        "coord/core/tasks/commands/queues.py",
+        "queue.ready.close()",
+        "pass",
+        _STATE,
+    ),
+    mutant(
+        "refused-call-keeps-its-frames",
+        "coord/node/rpc/status.py",
+        "asyncio.get_running_loop().call_soon(drop_frames, aborted)",
+        "pass",
+        _CALLS,
+    ),
+    mutant(
+        "output-stream-stays-in-memory",
+        "coord/node/rpc/streams/output.py",
+        "self._feed.deliver = lambda: None",
+        "pass",
+        _CALLS,
+    ),
+)

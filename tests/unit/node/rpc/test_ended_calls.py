@@ -1,0 +1,82 @@
+"""Reference counts alone free a call or a stream that has ended, because a node's garbage collector
+ignores whatever has lived for a while."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import AsyncIterator
+from typing import Any
+
+import grpc
+import pytest
+
+from coord.node.rpc.services.backups import backup_parts
+from coord.node.rpc.streams.protocol import StreamHandle
+from coord.node.runtime import errors
+from coord.pb import etcd_rpc_pb2 as etcd
+from coord.pb import output_pb2, task_pb2, work_pb2
+from tests.support.cycles import without_collector
+from tests.support.rpc import LocalNode, local_node, refused
+from tests.support.waiting import eventually
+from tests.support.worker import submit
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[LocalNode]:
+    async with local_node() as running:
+        yield running
+
+
+async def first_messages(node: LocalNode) -> dict[str, Any]:
+    """Return a message that begins some lasting work, for each kind of stream that has any."""
+    task_id, _ = await submit(node, 2)
+    hello = {"session_id": await node.stubs.open_session(), "queues": ["q"], "lease_ttl_ms": 60_000}
+    return {
+        "Work": work_pb2.WorkerMessage(hello=hello, free_slots=1, claim_sequences=[1]),
+        "Follow": output_pb2.FollowRequest(begin=[{"id": 1, "task_id": task_id}]),
+        "Watch": etcd.WatchRequest(create_request={"key": b"k"}),
+        "LeaseKeepAlive": etcd.LeaseKeepAliveRequest(ID=7),
+    }
+
+
+@pytest.mark.parametrize("ending", ["cancelled", "invalid message", "failed"])
+async def test_every_kind_of_stream_is_freed(node: LocalNode, ending: str) -> None:
+    messages = await first_messages(node)
+    handles: weakref.WeakSet[StreamHandle] = weakref.WeakSet()
+    with without_collector() as leaked:
+        for service in node.server.streams:
+
+            def opening(handle: StreamHandle, open_stream=service.open):
+                handles.add(handle)
+                return open_stream(handle)
+
+            service.open = opening
+            rpc: Any = node.stubs.channel.stream_stream(service.path)()
+            await eventually(lambda: handles)
+            if (message := messages.pop(service.path.split("/")[-1], None)) is not None:
+                await rpc.write(message.SerializeToString())
+                await node.stubs.open_session()
+            if ending == "cancelled":
+                rpc.cancel()
+            elif ending == "invalid message":
+                await rpc.write(b"\xff")
+            else:
+                next(iter(handles)).fail(errors.shutting_down())
+            await eventually(lambda: not handles, 10, f"{service.path} is freed")
+        assert not messages
+        assert leaked() == set()
+
+
+async def test_a_refused_call_is_freed(node: LocalNode) -> None:
+    with without_collector() as leaked:
+        for _ in range(3):
+            code, *_ = await refused(node.stubs.tasks.Get(task_pb2.GetTaskRequest(task_id="t9")))
+            assert code is grpc.StatusCode.NOT_FOUND
+        assert leaked() == set()
+
+
+async def test_a_backup_is_freed(node: LocalNode) -> None:
+    await submit(node, 10)
+    with without_collector() as leaked:
+        assert [part async for part in backup_parts(node.server.backend, is_current=True)]
+        assert leaked() == set()
