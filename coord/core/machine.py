@@ -7,7 +7,6 @@ command changes nothing. An exception that leaves `apply` is a bug, and the node
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Iterable
 from typing import Any
 
@@ -44,10 +43,8 @@ class Machine:
         self._registry = registry
         self.state = state or registry.new_state(limits)
         self._ctx = self.state.ctx
-        # The tables must not keep their own state alive: see `State`.
-        weak_state = weakref.proxy(self.state)
-        self._bound = registry.bind(weak_state)
-        self._guard = Guard(weak_state, registry)
+        self._bound = registry.bind(self.state)
+        self._guard = Guard(self.state, registry)
 
     @property
     def revision(self) -> int:

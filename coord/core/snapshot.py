@@ -38,7 +38,6 @@ class StateView:
 
     def __init__(self, state: State, max_held_bytes: int = MAX_HELD_BYTES) -> None:
         self.revision = state.revision
-        self._state: State | None = state  # keeps its tables from being freed
         self._meta: Row = _meta_row(state)
         self._meta_pending = True
         self._budget = budget = ViewBudget(max_held_bytes)
@@ -71,7 +70,6 @@ class StateView:
         for view in self._views:
             view.close()
         self._views.clear()
-        self._state = None
 
 
 def restore(

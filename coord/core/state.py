@@ -27,13 +27,11 @@ from coord.core.tasks.tables import TaskTables
 class State:
     """The whole state. `parts` holds the tables of each domain, by domain name. The tables that
     readers use most also have attributes of their own; a new domain needs none. Only the core
-    changes the state. A reader that outlasts a restore must hold this object, not only its tables:
-    a node frees them once it is gone.
+    changes the state.
 
     `coord.core.invariants` lists the invariants that hold between batches."""
 
     __slots__ = (
-        "__weakref__",
         "ctx",
         "finished",
         "kv",

@@ -35,6 +35,7 @@ class Watch:
     __slots__ = (
         "_all_changed",
         "_happened",
+        "_timed_out",
         "_waiting",
         "_watches",
         "error",
@@ -46,7 +47,7 @@ class Watch:
         self._watches = watches
         self._waiting: asyncio.Future[None] | None = None
         self._happened: dict[str | Name, None] = {}
-        self._all_changed = False
+        self._all_changed = self._timed_out = False
         self.names: tuple[str | Name, ...] = ()
         self.everything = False
         self.error: Exception | None = None
@@ -67,7 +68,8 @@ class Watch:
         if not self._has_news and timeout_s > 0:
             loop = asyncio.get_running_loop()
             self._waiting = loop.create_future()
-            timer = loop.call_later(timeout_s, self._watches.wake, self)
+            self._timed_out = False
+            timer = loop.call_later(timeout_s, self._time_out)
             try:
                 await self._waiting
             finally:
@@ -85,9 +87,15 @@ class Watch:
     def _has_news(self) -> bool:
         return bool(self._happened) or self._all_changed or self.error is not None
 
+    def _time_out(self) -> None:
+        self._timed_out = True
+        self._watches.wake(self)
+
     def wake(self) -> None:
-        """Let the call continue. Only `Watches` calls this, in slices."""
-        if self._waiting is not None and not self._waiting.done():
+        """Let the call continue. Only `Watches` calls this, in slices, so the call may already have
+        seen the event and begun to wait again."""
+        is_due = self._has_news or self._timed_out
+        if is_due and self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 
 
