@@ -61,11 +61,12 @@ class Growth:
                 meter.update()
 
     def close(self) -> None:
-        """Stop measuring."""
+        """Stop measuring. Call it once."""
         for meter in self._meters:
             meter.table.unlisten(meter)
         self._sealed.unlisten(self._unsealing)
         self._meters = []
+        del self._unsealing  # it refers back to this object
 
 
 class _Meter:

@@ -151,7 +151,7 @@ class Node:
             self.security = self._load_security()
             clock = ClusterClock(self._machine.monotonic_ns, self._machine.wall_ns)
             self._server = server = RpcServer(self._settings(), self._make_replicator, clock)
-            self._disposal.watch(server.state_machine.state)
+            self._disposal.watch(server.state_machine.machine)
             server.state_machine.on_loaded(self._disposal.watch)
             if self.security is not None:
                 self.security.certificates.is_revoked = lambda serial: is_certificate_revoked(

@@ -242,6 +242,11 @@ class Table(Generic[K, V]):
         self.listen(view)
         return view
 
+    @property
+    def has_view(self) -> bool:
+        """True while any view of the table is open."""
+        return any(isinstance(one, View) for one in self._views)
+
     def listen(self, listener: ChangeListener) -> None:
         """Report every change to a listener."""
         self._views += (listener,)

@@ -165,7 +165,7 @@ class Section(AtGate):
         "takeable",
     )
 
-    of: SchedulingClass  # not set in the top section: the cycle would outlive a dropped class
+    of: SchedulingClass  # unset in the top section, where it would keep a dropped class alive
 
     def __init__(self, gates: tuple[Gate, ...]) -> None:
         self.gates = gates

@@ -309,7 +309,8 @@ class Dispatcher(grpc.GenericRpcHandler):
                 drop_frames(error)
                 if error.reason == WriteBlock.DISK_FULL:
                     raise problem from None
-            except NotLeaderError:
+            except NotLeaderError as error:
+                drop_frames(error)
                 problem = errors.not_leader(leadership.leader_id, leadership.leader_address())
                 if call.forwarded or self._closing:
                     raise problem from None

@@ -201,7 +201,7 @@ async def abort(context: Any, error: CallError) -> NoReturn:
     try:
         await context.abort(grpc_code(error.code), error.message, ((DETAILS_KEY, details),))
     except grpc.aio.AbortError as aborted:
-        # gRPC stores it in the context, and it gains frames until it has left the handler.
+        # gRPC stores it in the context, and its traceback grows until the handler exits.
         asyncio.get_running_loop().call_soon(drop_frames, aborted)
         raise
     except grpc.aio.BaseError:

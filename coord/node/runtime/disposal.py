@@ -1,9 +1,10 @@
-"""Frees the tables of states that nobody uses any more, such as one that a snapshot has replaced.
+"""Frees the state of a machine that the node has discarded, such as one that a snapshot replaced.
 
-The tables have reference cycles, and the garbage collector does not see them
-(`coord.node.runtime.gc`). A full collection would, but it stops the node for seconds. So the cycles
-are broken here, in slices, once the last reference to their `State` is gone. Only attributes are
-removed and no container changes, so a stray reader gets an AttributeError, never a wrong answer.
+A state has reference cycles, and the garbage collector does not see it (`coord.node.runtime.gc`).
+A full collection would, but it stops the node for seconds. So the cycles are broken here, in
+slices. Only attributes are removed and no container changes, so a request that still holds the
+state gets an AttributeError, never a wrong answer. Any part of the node that keeps a state or its
+tables must release them in `on_restored`.
 """
 
 from __future__ import annotations
@@ -15,12 +16,13 @@ import weakref
 from collections.abc import Iterator
 from typing import Final
 
+from coord.core.machine import Machine
 from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.lanes import Gate, Key, Lane, SchedulingClass, Section
 from coord.core.state import State
 from coord.core.topics.records import Subscription
 
-_PERIOD_S: Final = 10.0
+_PERIOD_S: Final = 30.0
 _SLICE: Final = 500  # objects
 # Every cycle in a state passes through one of these, or through the tables of a domain. States
 # never share an object of these classes.
@@ -31,25 +33,29 @@ class Disposal:
     """Frees the states of one node."""
 
     def __init__(self) -> None:
-        self._roots: dict[weakref.ref[State], list[object]] = {}
+        self._states: dict[weakref.ref[Machine], State] = {}
 
-    def watch(self, state: State) -> None:
-        """Free the tables of this state once nothing refers to it. Thread-safe."""
-        self._roots[weakref.ref(state)] = [*state.tables(), *state.parts.values(), state.ctx]
+    def watch(self, machine: Machine) -> None:
+        """Free the state of this machine once the machine is unreferenced. Thread-safe."""
+        self._states[weakref.ref(machine)] = machine.state
 
     async def run(self) -> None:
-        """Free unused states until cancelled. Each waits for a whole period, so that a request that
-        holds only some of its tables can finish."""
+        """Free states until cancelled. Each is kept for one period after its last view has closed,
+        so that the requests that began on it can finish."""
         while True:
-            unused = [state for state in self._roots.copy() if state() is None]
+            unused = [machine for machine in self._states.copy() if self._is_unused(machine)]
             await asyncio.sleep(_PERIOD_S)
-            for state in unused:
-                for _ in _take_apart(self._roots.pop(state)):
+            for machine in filter(self._is_unused, unused):
+                for _ in _take_apart(self._states.pop(machine)):
                     await asyncio.sleep(0)
 
+    def _is_unused(self, machine: weakref.ref[Machine]) -> bool:
+        return machine() is None and not any(one.has_view for one in self._states[machine].tables())
 
-def _take_apart(pending: list[object]) -> Iterator[None]:
-    """Free these objects and what only they refer to. Yield after each slice of the work."""
+
+def _take_apart(state: State) -> Iterator[None]:
+    """Free a state. Yield after each slice of the work."""
+    pending: list[object] = [*state.tables(), *state.parts.values(), state.ctx, state]
     in_cycles = {*_IN_CYCLES, *map(type, pending)}
     one = object()
     unshared = sys.getrefcount(one)
@@ -58,7 +64,7 @@ def _take_apart(pending: list[object]) -> Iterator[None]:
             one = pending.pop()
             if type(one) in in_cycles:
                 pending += _pop_attributes(one)
-            elif sys.getrefcount(one) == unshared:  # its contents must not all go at once
+            elif sys.getrefcount(one) == unshared:  # free its contents in later slices
                 pending += filter(gc.is_tracked, gc.get_referents(one))
         yield
 
@@ -69,6 +75,6 @@ def _pop_attributes(one: object) -> Iterator[object]:
         if hasattr(one, name):
             value = getattr(one, name)
             delattr(one, name)
-            if type(value) is dict:  # it may be shared with its own values, as a `Key.home` is
+            if type(value) is dict:  # its values may refer back to it, as `Key.home` does
                 yield from filter(gc.is_tracked, value.values())
             yield value

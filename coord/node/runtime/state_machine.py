@@ -79,7 +79,7 @@ class ReplicatedStateMachine:
         self._domains = domains
         self._decode = decode_command
         self._on_applied: list[AppliedCallback] = []
-        self._on_loaded: list[Callable[[State], None]] = []
+        self._on_loaded: list[Callable[[Machine], None]] = []
         self._on_restored: list[Callable[[], None]] = []
         self._on_snapshot: list[Callable[[], None]] = []
         self.machine = Machine(domains=domains)
@@ -99,8 +99,8 @@ class ReplicatedStateMachine:
         """Register a callback for the events of every applied entry. It must not raise."""
         self._on_applied.append(callback)
 
-    def on_loaded(self, callback: Callable[[State], None]) -> None:
-        """Register a callback for each state that `load` builds, whether or not it is put in place.
+    def on_loaded(self, callback: Callable[[Machine], None]) -> None:
+        """Register a callback for each machine that `load` builds, even if it is never used.
         It may run in any thread, and must not raise."""
         self._on_loaded.append(callback)
 
@@ -153,7 +153,7 @@ class ReplicatedStateMachine:
             rows = decode_snapshot(chunks, _on_refs(on_keys))
             machine = Machine.from_rows(rows, domains=self._domains)
         for on_loaded in self._on_loaded:
-            on_loaded(machine.state)
+            on_loaded(machine)
 
         def put_in_place() -> None:
             self.machine = machine

@@ -19,9 +19,16 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "state-is-freed-under-its-view",
-        "coord/core/snapshot.py",
-        "self._state: State | None = state",
-        "self._state: State | None = None",
+        "coord/core/base/table.py",
+        "return any(isinstance(one, View) for one in self._views)",
+        "return False",
+        _STATE,
+    ),
+    mutant(
+        "quota-keeps-a-replaced-state",
+        "coord/node/rpc/server.py",
+        "self.state_machine.on_restored(lambda: self.backend.quota.on_applied(self._state()))",
+        "pass",
         _STATE,
     ),
     mutant(
@@ -36,6 +43,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/node/rpc/status.py",
         "asyncio.get_running_loop().call_soon(drop_frames, aborted)",
         "pass",
+        _CALLS,
+    ),
+    mutant(
+        "call-on-a-stream-keeps-its-frames",
+        "coord/node/rpc/dispatcher.py",
+        "else replication_failure(error)\n            drop_frames(error)",
+        "else replication_failure(error)",
         _CALLS,
     ),
     mutant(

@@ -11,10 +11,11 @@ import grpc
 import pytest
 
 from coord.node.rpc.services.backups import backup_parts
+from coord.node.rpc.streams import calls
 from coord.node.rpc.streams.protocol import StreamHandle
 from coord.node.runtime import errors
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.pb import output_pb2, task_pb2, work_pb2
+from coord.pb import output_pb2, stream_pb2, task_pb2, work_pb2
 from tests.support.cycles import without_collector
 from tests.support.rpc import LocalNode, local_node, refused
 from tests.support.waiting import eventually
@@ -80,3 +81,17 @@ async def test_a_backup_is_freed(node: LocalNode) -> None:
     with without_collector() as leaked:
         assert [part async for part in backup_parts(node.server.backend, is_current=True)]
         assert leaked() == set()
+
+
+async def test_a_refused_call_on_a_stream_is_freed(node: LocalNode) -> None:
+    request = task_pb2.GetTaskRequest(task_id="t9").SerializeToString()
+    batch = stream_pb2.CallBatch(
+        calls=[{"id": 1, "method": "/coord.v1.Tasks/Get", "request": request}]
+    )
+    with without_collector() as leaked:
+        rpc: Any = node.stubs.channel.stream_stream(calls.PATH)()
+        await rpc.write(batch.SerializeToString())
+        (answer,) = stream_pb2.AnswerBatch.FromString(await rpc.read()).answers
+        assert answer.failure.code == grpc.StatusCode.NOT_FOUND.value[0]
+        assert leaked() == set()
+        rpc.cancel()

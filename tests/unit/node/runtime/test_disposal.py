@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import sys
 from collections.abc import AsyncIterator
 from itertools import pairwise
@@ -10,15 +11,17 @@ from pathlib import Path
 
 import pytest
 
+from coord.client import ResourceExhaustedError
 from coord.core.machine import Machine
 from coord.core.state import State
-from coord.node.runtime import disposal
+from coord.node.runtime import disposal, state_quota
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.disposal import Disposal
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from tests.support.core_scenario import CoreScenario
 from tests.support.cycles import without_collector
 from tests.support.disk_nodes import DiskNodes
+from tests.support.neighbors import neighbors
 from tests.support.scenario_files import read_scenarios
 from tests.support.waiting import eventually
 from tests.unit.node.runtime.test_state_machine import chunks_of, entry
@@ -53,7 +56,7 @@ class Witness:
 
 def replica_with(tasks: int, freeing: Disposal) -> ReplicatedStateMachine:
     replica = ReplicatedStateMachine(ClusterClock())
-    freeing.watch(replica.state)
+    freeing.watch(replica.machine)
     replica.on_loaded(freeing.watch)
     for index in range(tasks // 100):
         replica.apply(index + 1, 1, entry(700, *["q"] * 100))
@@ -84,7 +87,7 @@ async def test_no_scenario_leaves_a_cycle_behind(
 
     def watched(machine: Machine, *args, **options) -> None:
         build(machine, *args, **options)
-        freeing.watch(machine.state)
+        freeing.watch(machine)
 
     monkeypatch.setattr(Machine, "__init__", watched)
     with without_collector() as leaked:
@@ -111,10 +114,45 @@ async def test_a_state_is_freed_only_after_its_last_reader(freeing: Disposal) ->
     assert list(chunks_of(replica)) == expected
 
 
+async def test_a_stray_reference_does_not_keep_the_records(freeing: Disposal) -> None:
+    """The frame of a failed request can stay in memory for good."""
+    replica = replica_with(1_000, freeing)
+    stray, witness = replica.state, Witness(replica.state)
+    replica.restore(list(chunks_of(replica)))
+    await eventually(witness.is_freed)
+    with pytest.raises(AttributeError):
+        len(stray.tasks)
+
+
+@pytest.mark.slow
+async def test_a_node_with_a_quota_alarm_goes_on_after_its_state_is_freed(
+    freeing: Disposal, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(state_quota, "MIN_RESERVE_BYTES", 0)
+    async with neighbors() as users:
+        await users.admin.cluster.set_quota(1 << 20)
+        bob = await users.user("bob", "read,write key")
+
+        async def fill() -> None:
+            for number in range(30):
+                await bob.kv.put(str(number), random.Random(number).randbytes(70_000))
+
+        with pytest.raises(ResourceExhaustedError):
+            await fill()
+        replica = users.cluster._server.state_machine
+        freeing.watch(replica.machine)
+        old = replica.state
+        replica.restore(list(chunks_of(replica)))
+        await eventually(lambda: not hasattr(old, "kv"))
+        await users.admin.cluster.set_quota(1 << 30)
+        await bob.kv.put("after", b"x")
+        assert replica.state.kv.live.get(b"after").value == b"x"
+
+
 async def test_an_abandoned_install_is_freed(freeing: Disposal) -> None:
     replica = replica_with(1_000, freeing)
     expected, loaded = list(chunks_of(replica)), []
-    replica.on_loaded(lambda state: loaded.append(Witness(state)))
+    replica.on_loaded(lambda machine: loaded.append(Witness(machine.state)))
     replica.load(expected)
     (witness,) = loaded
     await eventually(witness.is_freed)
