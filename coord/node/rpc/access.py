@@ -73,7 +73,7 @@ class Rules:
         try:
             raise error
         finally:
-            del error  # or it would form a cycle with this frame, which holds the state
+            del error  # otherwise it forms a cycle with this frame, which holds the state
 
     def caller(self, call: Call) -> Grants | None:
         """Return what the caller of a call may do and owns, or None if no rules hold for it."""

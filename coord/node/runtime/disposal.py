@@ -3,8 +3,8 @@
 A state has reference cycles, and the garbage collector does not see it (`coord.node.runtime.gc`).
 A full collection would, but it stops the node for seconds. So the cycles are broken here, in
 slices. Only attributes are removed and no container changes, so a request that still holds the
-state gets an AttributeError, never a wrong answer. Any part of the node that keeps a state or its
-tables must release them in `on_restored`.
+state gets an AttributeError, never a wrong answer. Any part of the node that keeps a state, its
+tables or an object of `_IN_CYCLES` must release it in `on_restored`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ import sys
 import weakref
 from collections.abc import Iterator
 from typing import Final
+
+import structlog
 
 from coord.core.machine import Machine
 from coord.core.scheduling.backlog import Backlog
@@ -46,8 +48,11 @@ class Disposal:
             unused = [machine for machine in self._states.copy() if self._is_unused(machine)]
             await asyncio.sleep(_PERIOD_S)
             for machine in filter(self._is_unused, unused):
-                for _ in _take_apart(self._states.pop(machine)):
-                    await asyncio.sleep(0)
+                try:
+                    for _ in _take_apart(self._states.pop(machine)):
+                        await asyncio.sleep(0)
+                except Exception:  # later states must still be freed
+                    structlog.get_logger("coord.node").exception("state.not_freed")
 
     def _is_unused(self, machine: weakref.ref[Machine]) -> bool:
         return machine() is None and not any(one.has_view for one in self._states[machine].tables())

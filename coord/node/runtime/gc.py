@@ -61,7 +61,7 @@ class ScheduledGc:
         """Collect the objects that have become old since the last time, if that is quick, and
         freeze the rest."""
         collections = _middle_collections() - self._seen
-        if not collections or not gc.isenabled():  # see `building`
+        if not collections or not gc.isenabled():  # `building` has disabled the collector
             return
         gc.collect(2 if collections <= _QUICK_COLLECTIONS else 1)
         gc.freeze()

@@ -51,6 +51,7 @@ class TaskSupply:
         self._state_machine = state_machine
         self._clock = clock
         self._gangs: dict[Name, SchedulingClass] = {}  # which hold slots back
+        state_machine.on_restored(self._gangs.clear)
 
     def survey(self, queue: Name) -> Survey:
         """See `Supply.survey`."""

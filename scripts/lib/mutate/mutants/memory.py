@@ -32,6 +32,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _STATE,
     ),
     mutant(
+        "claims-keep-a-gang-of-a-replaced-state",
+        "coord/node/runtime/task_supply.py",
+        "state_machine.on_restored(self._gangs.clear)",
+        "pass",
+        _STATE,
+    ),
+    mutant(
         "deleted-queue-leaves-its-backlog",
         "coord/core/tasks/commands/queues.py",
         "queue.ready.close()",

@@ -1,5 +1,5 @@
-"""Reference counts alone free a call or a stream that has ended, because a node's garbage collector
-ignores whatever has lived for a while."""
+"""An ended call or stream must be freed by reference counting, because a node's garbage collector
+ignores long-lived objects."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def node() -> AsyncIterator[LocalNode]:
 
 
 async def first_messages(node: LocalNode) -> dict[str, Any]:
-    """Return a message that begins some lasting work, for each kind of stream that has any."""
+    """Return a message that starts long-running work, for each kind of stream that has any."""
     task_id, _ = await submit(node, 2)
     hello = {"session_id": await node.stubs.open_session(), "queues": ["q"], "lease_ttl_ms": 60_000}
     return {

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from coord.client import ResourceExhaustedError
+from coord.client import Client, ResourceExhaustedError, TaskSpec
 from coord.core.machine import Machine
 from coord.core.state import State
 from coord.node.runtime import disposal, state_quota
@@ -22,6 +22,7 @@ from tests.support.core_scenario import CoreScenario
 from tests.support.cycles import without_collector
 from tests.support.disk_nodes import DiskNodes
 from tests.support.neighbors import neighbors
+from tests.support.rpc import local_node
 from tests.support.scenario_files import read_scenarios
 from tests.support.waiting import eventually
 from tests.unit.node.runtime.test_state_machine import chunks_of, entry
@@ -72,7 +73,7 @@ async def until_others_are_freed(freeing: Disposal) -> None:
 
 
 class Unchecked(CoreScenario):
-    """The checks would build further states."""
+    """Skips the invariant checks, which would create extra states."""
 
     def _check(self, before: object) -> None:
         pass
@@ -115,7 +116,7 @@ async def test_a_state_is_freed_only_after_its_last_reader(freeing: Disposal) ->
 
 
 async def test_a_stray_reference_does_not_keep_the_records(freeing: Disposal) -> None:
-    """The frame of a failed request can stay in memory for good."""
+    """The frame of a failed request can stay in memory permanently."""
     replica = replica_with(1_000, freeing)
     stray, witness = replica.state, Witness(replica.state)
     replica.restore(list(chunks_of(replica)))
@@ -125,7 +126,7 @@ async def test_a_stray_reference_does_not_keep_the_records(freeing: Disposal) ->
 
 
 @pytest.mark.slow
-async def test_a_node_with_a_quota_alarm_goes_on_after_its_state_is_freed(
+async def test_a_node_with_a_quota_alarm_continues_after_its_state_is_freed(
     freeing: Disposal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(state_quota, "MIN_RESERVE_BYTES", 0)
@@ -147,6 +148,47 @@ async def test_a_node_with_a_quota_alarm_goes_on_after_its_state_is_freed(
         await users.admin.cluster.set_quota(1 << 30)
         await bob.kv.put("after", b"x")
         assert replica.state.kv.live.get(b"after").value == b"x"
+
+
+async def test_claims_continue_after_a_waiting_gang_is_freed(freeing: Disposal) -> None:
+    worker = {"kind": "worker", "queues": ["q"], "slots": 1}
+    async with (
+        local_node() as node,
+        Client(node.address, name="a", **worker) as first,
+        Client(node.address, name="b", **worker) as second,
+    ):
+        await first.open_session()
+        await second.open_session()
+        await first.tasks.submit_gang([TaskSpec("q", b"g")] * 2)
+        for number in range(12):
+            pin = {"affinity_key": f"k{number}", "affinity_wait_ms": 60_000}
+            await first.tasks.submit("q", b"x", priority=1, **pin)
+        assert await first.tasks.claim(["q"])
+        replica = node.server.state_machine
+        freeing.watch(replica.machine)
+        replica.restore(list(chunks_of(replica)))
+        await until_others_are_freed(freeing)
+        assert await second.tasks.claim(["q"])
+
+
+async def test_a_request_has_a_whole_period_to_finish(monkeypatch: pytest.MonkeyPatch) -> None:
+    freeing, sleep, intact = Disposal(), asyncio.sleep, []
+    replica = replica_with(100, freeing)
+    old = replica.state
+
+    async def period(seconds: float) -> None:
+        if seconds:
+            if not intact:  # just before the period ends
+                replica.restore(list(chunks_of(replica)))
+            intact.append(hasattr(old, "tasks"))
+            if len(intact) == 3:
+                raise TimeoutError
+        await sleep(0)
+
+    monkeypatch.setattr(asyncio, "sleep", period)
+    with pytest.raises(TimeoutError):
+        await freeing.run()
+    assert intact == [True, True, False]
 
 
 async def test_an_abandoned_install_is_freed(freeing: Disposal) -> None:

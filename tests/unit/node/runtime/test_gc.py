@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import weakref
 from functools import partial
 
 import pytest
@@ -60,6 +61,23 @@ async def test_nothing_is_done_when_nothing_grew_old() -> None:
     scheduled.look()
     assert gc.get_freeze_count() <= frozen
     assert gc.get_stats()[2]["collections"] == full
+    scheduled.stop()
+
+
+@pytest.mark.slow
+async def test_young_garbage_is_not_frozen_and_a_build_is_not_searched() -> None:
+    scheduled = ScheduledGc(period_s=3_600)
+    scheduled.start()
+    age(30)
+    gc.disable()
+    try:
+        cycle = weakref.ref(Cycle())
+        scheduled.look()
+        assert cycle() is not None
+    finally:
+        gc.enable()
+    scheduled.look()
+    assert cycle() is None
     scheduled.stop()
 
 

@@ -300,9 +300,10 @@ async def test_very_many_watches_are_woken_in_slices_and_in_order() -> None:
 
 
 async def test_a_late_wake_up_does_not_end_the_next_wait() -> None:
-    """Calls are woken in slices, so a second wake-up can follow a call's look at both events."""
+    """Calls are woken in slices, so a second wake-up can come after a call has seen both events."""
     watches = Watches()
     with watches.watch([subject(EventKind.TASK_READY, Q[0])]) as watch:
+        assert not await watch.wait(0.001)
         waiting = asyncio.create_task(watch.wait(60))
         await asyncio.sleep(0)
         watches.wake(watch)
@@ -311,4 +312,3 @@ async def test_a_late_wake_up_does_not_end_the_next_wait() -> None:
         assert not waiting.done()
         watches.on_applied([Event(EventKind.TASK_READY, Q[0], 1, 0)])
         assert await waiting
-        assert not await watch.wait(0.001)
