@@ -154,11 +154,10 @@ def verify(
 
     Needs no cluster, but as much memory as a node."""
     from coord.node.recovery import verify as verification
-    from coord.node.runtime.gc import building
 
     out = output_of(ctx, output)
-    with open_backup(file, key_in(key_file)) as reader, building():
-        summary = verification.verify(reader)
+    with open_backup(file, key_in(key_file)) as reader:
+        summary = verification.verify_once(reader)
     info, manifest = reader.info(), reader.manifest
     if out.is_json:
         out.json(

@@ -13,6 +13,7 @@ from coord.node.codec.snapshot import decode_snapshot
 from coord.node.codec.values import OnRefs, each_ref, plain_of
 from coord.node.history.archive import ArchiveReader
 from coord.node.history.records import DamagedError
+from coord.node.runtime.gc import building
 from coord.storage.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.storage.backup.format import BackupReader
 from coord.storage.backup.manifest import Summary
@@ -100,3 +101,10 @@ def verify(reader: BackupReader) -> Summary:
             reader.name, f"its state has digest {digest}, but the source had {summary.digest}"
         )
     return summary
+
+
+def verify_once(reader: BackupReader) -> Summary:
+    """Do the same as `verify`, but faster, in a process that then exits: the state's memory is
+    never freed."""
+    with building():
+        return verify(reader)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from dataclasses import replace
 from pathlib import Path
 from zlib import crc32
@@ -31,6 +32,12 @@ async def parts(tmp_path: Path) -> dict:
 def test_equal_values_are_stored_once(parts: dict) -> None:
     assert verify(reader_of(backup_bytes(**parts))).values == 2
     assert {stored[1:] for _, stored in parts["values"]} == set(PAYLOADS[1:])
+
+
+def test_a_verified_state_can_be_collected(parts: dict) -> None:
+    frozen = gc.get_freeze_count()
+    verify(reader_of(backup_bytes(**parts)))
+    assert gc.get_freeze_count() <= frozen
 
 
 def test_wrong_content_is_found(parts: dict) -> None:
