@@ -20,7 +20,9 @@ from coord.workflow.computed import drop_stand_ins, read_keys, take_computed
 from coord.workflow.conditions import condition_of
 from coord.workflow.enums import number_of
 from coord.workflow.forms import (
+    MAX_ARGUMENTS,
     MAX_NODES,
+    MAX_TEXT_BYTES,
     ApproveForm,
     ArgumentForm,
     DefinitionForm,
@@ -30,6 +32,7 @@ from coord.workflow.forms import (
     TaskForm,
     WaitForm,
     WorkflowForm,
+    name_mistake,
 )
 from coord.workflow.lists import nodes_mapped, read_lists
 from coord.workflow.problems import MAX_PROBLEMS, DefinitionError, Path, Problem, shown
@@ -192,6 +195,9 @@ class _Reader:
             return
         names = [*data] if isinstance(data, dict) else range(len(data))
         for name in names:
+            if isinstance(name, str) and (text := name_mistake(name, "this name")):
+                self.problems.append(Problem(text, (*path, name), of_key=True))
+                continue
             one, in_list = data[name], isinstance(data[name], list) and bool(data[name])
             if in_list and not isinstance(name, str) and len(names) > 1:
                 text = (
@@ -209,6 +215,12 @@ class _Reader:
                 argument.name = name if isinstance(name, str) else ""
                 argument.in_list = in_list
                 found.input.append(argument)
+        if len(found.input) > MAX_ARGUMENTS:
+            text = (
+                f"{len(found.input)} arguments exceed the limit of {MAX_ARGUMENTS}: use a map, or "
+                "combine some results in an intermediate node"
+            )
+            self.problems.append(Problem(text, path))
 
     def _argument(self, given: Any, path: Path) -> pb.Argument:
         data = {"node": given} if isinstance(given, str) else given
@@ -285,6 +297,9 @@ class _Reader:
                 question=form.question,
             )
         )
+        if (size := len(found.approve.answer_schema)) > MAX_TEXT_BYTES:
+            text = f"this schema has {size} bytes; at most {MAX_TEXT_BYTES} are allowed: shorten it"
+            self.problems.append(Problem(text, (*path, "answer_schema")))
         self._time_out(form, path)
 
     def wait(self, found: pb.NodeSpec, form: WaitForm, path: Path) -> None:

@@ -15,7 +15,7 @@ from typing import Any, Final
 from coord.pb import scheduling_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.enums import name_of, number_of
-from coord.workflow.forms import DefinitionForm, SourceForm
+from coord.workflow.forms import DefinitionForm, SourceForm, name_mistake
 from coord.workflow.problems import Path, Problem, shown
 from coord.workflow.strict_json import json_bytes
 from coord.workflow.validating import filled
@@ -60,6 +60,10 @@ def take_computed(
         if source is not None:
             source.name = ".".join(map(str, place))
             found.computed.append(source)
+            # The node's form reports a label that is invalid by itself.
+            text = name_mistake(source.name, "the path of this computed option")
+            if text and not name_mistake(str(place[-1])):
+                problems.append(Problem(text, (*path, *place), of_key=True))
         return "label" if "labels" in place[:-1] else _STAND_INS[place[-1]]
 
     rest = replace_options(data, take)

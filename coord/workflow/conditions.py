@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.forms import name_mistake
 from coord.workflow.problems import MAX_PROBLEMS, Path, Problem, did_you_mean, shown
 
 MAX_COMPARISONS: Final = 32
@@ -143,6 +144,9 @@ def _read_fact(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.
     name, dot, fact = str(data["fact"]).rpartition(".")
     if not (name and dot and fact):
         text = f"a fact must be NODE.FACT, such as plan.pages, not {shown(data['fact'])}"
+        problems.append(Problem(text, (*path, "fact")))
+        return None
+    if text := name_mistake(fact, "the fact's name"):
         problems.append(Problem(text, (*path, "fact")))
         return None
     if len(signs) != 1:

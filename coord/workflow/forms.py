@@ -23,7 +23,9 @@ MAX_DEPTH: Final = 8  # of workflows in workflows
 DEFAULT_MAX_TASKS: Final = 10_000
 DEFAULT_MAX_REPEATS: Final = 3
 DEFAULT_WINDOW: Final = 100
-_MAX_TEXT_BYTES: Final = 16_384
+MAX_ARGUMENTS: Final = 64  # of one node
+MAX_REQUIRED_VALUES: Final = 64  # of one requirement
+MAX_TEXT_BYTES: Final = 16_384
 _DIGEST: Final = re.compile("[0-9a-f]{64}")
 _MAX_COUNT: Final = 1_000_000_000
 _MAX_AMOUNT: Final = (1 << 53) - 1
@@ -37,15 +39,22 @@ def wrong(message: str) -> PydanticCustomError:
     return PydanticCustomError("told", "{message}", {"message": message})
 
 
-def _text(value: str) -> str:
+def name_mistake(value: str, what: str = "this") -> str:
+    """Return why a node would refuse this name, or an empty text."""
     try:
         size = len(value.encode())
     except UnicodeEncodeError:
-        raise wrong(f"{shown(value)} is not valid Unicode: retype its characters") from None
+        return f"{shown(value)} is not valid Unicode: retype its characters"
     if size > MAX_NAME_BYTES:
-        raise wrong(f"this has {size} bytes; at most {MAX_NAME_BYTES} are allowed: shorten it")
+        return f"{what} has {size} bytes; at most {MAX_NAME_BYTES} are allowed: shorten it"
     if any(ord(one) < 0x20 or ord(one) == 0x7F for one in value):
-        raise wrong(f"{shown(value)} has control characters: remove them")
+        return f"{shown(value)} has control characters: remove them"
+    return ""
+
+
+def _text(value: str) -> str:
+    if mistake := name_mistake(value):
+        raise wrong(mistake)
     return value
 
 
@@ -66,9 +75,12 @@ def _within(low: int, high: int, also: str = "") -> Callable[[int], int]:
 
 def _condition(text: str) -> str:
     try:
-        requirement_of(text)
+        found = requirement_of(text)
     except ValueError as error:
         raise wrong(str(error)) from None
+    _name(found.label)
+    for value in _at_most(MAX_REQUIRED_VALUES)(found.values):
+        _text(value)
     return text
 
 
@@ -116,8 +128,8 @@ def _once(values: list[str]) -> list[str]:
 
 
 def _short(value: str) -> str:
-    if len(value.encode()) > _MAX_TEXT_BYTES:
-        raise wrong(f"this has more than {_MAX_TEXT_BYTES} bytes: shorten it")
+    if len(value.encode()) > MAX_TEXT_BYTES:
+        raise wrong(f"this has more than {MAX_TEXT_BYTES} bytes: shorten it")
     return value
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from coord.client.task_spec import TaskOptions
 from coord.core.base.limits import LIMITS
+from coord.core.workflows.definitions import validation
 from coord.core.workflows.definitions.validation import check_definition
 from coord.node.codec.workflows.definitions import definition_in
 from coord.workflow import checks, conditions, forms
@@ -44,6 +45,9 @@ def test_the_numbers_are_those_of_the_core() -> None:
     assert LIMITS.max_duration_ms == forms.MAX_DURATION_MS
     assert LIMITS.max_workflow_nodes == forms.MAX_NODES
     assert LIMITS.max_map_items == forms.MAX_ITEMS
+    assert LIMITS.max_term_values == forms.MAX_REQUIRED_VALUES
+    assert LIMITS.max_error_bytes == forms.MAX_TEXT_BYTES
+    assert validation._MAX_ARGUMENTS == forms.MAX_ARGUMENTS
     assert LIMITS.max_workflow_edges == checks.MAX_EDGES
     assert LIMITS.max_conditions == conditions.MAX_COMPARISONS
     assert LIMITS.max_fact_bytes == conditions.MAX_FACT_BYTES
