@@ -17,7 +17,7 @@ QUEUE = in_default("q")
 
 
 def supply(world: SchedulingWorld) -> TaskSupply:
-    host: Any = SimpleNamespace(state=world.machine.state)
+    host: Any = SimpleNamespace(state=world.machine.state, on_restored=lambda _: None)
     clock: Any = SimpleNamespace(now_ms=lambda: world.now_ms)
     return TaskSupply(host, clock)
 
