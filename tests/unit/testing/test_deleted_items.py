@@ -1,6 +1,8 @@
 """A queue is deleted while a map, or a parent workflow, still needs the results of its tasks."""
 
 from contextlib import suppress
+from functools import reduce
+from operator import getitem
 from typing import Any
 
 import pytest
@@ -144,7 +146,7 @@ async def test_result_raises_only_if_the_deletion_has_changed_it(cluster, route,
         assert list(await run.result()) == [None, None]
 
 
-ROUTES = ["child", "grandchild", "argument", "map in a child", "map of children", "next round"]
+ROUTES = ["child", "grandchild", "argument", "list", "map of children", "next round"]
 
 
 @pytest.mark.parametrize("queue", ["rates", "other"])
@@ -167,7 +169,7 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
 
     @agent.workflow()
     def child(amount: Any):
-        return pay.map(amount) if route == "map in a child" else pay.node(amount)
+        return pay.node(amount["0"] if route == "list" else amount)
 
     @agent.workflow()
     def outer(amount: Any, order: int = 0):
@@ -188,7 +190,7 @@ async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route
         if route == "next round":
             one = round_.node(7)
             return one.loop(until=one.facts["done"], max_iterations=2)
-        rates = rate.map([1]) if route == "map in a child" else rate.node(1)
+        rates = rate.map([1]) if route == "list" else rate.node(1)
         if route == "map of children":
             return items.map([1], amount=rates).after(tidy.node().after(rates))
         reader = outer.node(rates, 1) if route in ("grandchild", "argument") else child.node(rates)
@@ -275,7 +277,7 @@ async def test_a_child_s_map_is_not_blamed_for_a_neighboring_result(cluster, rou
     def parent():
         rates = rate.map([1])
         done = tidy.node().after(rates)
-        return outer.node(rates if route == "zipped" else [done, rates]).after(done)
+        return outer.node([rates] if route == "zipped" else [done, rates]).after(done)
 
     cluster.work(agent, slots=1)
     results = list(await (await parent.start()).result())
@@ -371,38 +373,89 @@ async def test_a_loss_in_an_ancestor_does_not_hide_one_in_the_child(cluster, rea
     assert ("the results of node 'rate'" in said) == (reader == "task")
 
 
-async def test_a_child_s_map_fails_over_a_deleted_entry_of_a_list(cluster):
+QUOTES = {"deleted": [8], "none": None, "list": ORDERS, "fields": {"none": None}}
+
+
+def partly_deleted(cluster, paid):
+    """Return an agent, a workflow whose results are `QUOTES` less the first, and a paying task."""
     agent = Agent()
 
     @agent.task(queue="prices")
-    async def prices(order: int) -> list[int]:
-        return ORDERS
+    async def prices(name: str) -> Any:
+        return QUOTES[name]
 
     @agent.task()
-    async def tidy() -> None:
-        await cluster.client.queues.delete("prices")
+    async def tidy(name: str) -> None:
+        if name == "deleted":
+            await cluster.client.queues.delete("prices")
 
     @agent.task()
-    async def pay(amount: int) -> None: ...
+    async def pay(amount: Any) -> None:
+        paid.append(amount)
 
     @agent.workflow()
-    def quote(order: int):
-        found = prices.node(order)
-        tidy.node().after(found)
+    def quote(name: str):
+        found = prices.node(name)
+        tidy.node(name).after(found)
         return found
+
+    return agent, quote, pay
+
+
+@pytest.mark.parametrize("route", ["map", "argument", "only argument", "list in a list"])
+@pytest.mark.parametrize(
+    ("path", "expected"), [("", None), ("0", None), ("1", []), ("2", ORDERS), ("3.none", [])]
+)
+async def test_a_child_s_map_fails_only_over_the_deleted_entry_of_a_list(
+    cluster, paid, route, path, expected
+):
+    agent, quote, pay = partly_deleted(cluster, paid)
 
     @agent.workflow()
     def payouts(amounts: Any, unused: Any):
         return pay.map(amounts)
 
     @agent.workflow()
-    def first(quotes: Any, unused: Any):
-        return payouts.node(quotes["0"], 0)
+    def only(amounts: Any):
+        return pay.map(amounts)
+
+    @agent.workflow()
+    def child(quotes: Any, unused: Any):
+        quotes = quotes["1"] if route == "list in a list" else quotes
+        part = reduce(getitem, path.split(".") if path else [], quotes)
+        if route == "map":
+            return pay.map(part)
+        return only.node(part) if route == "only argument" else payouts.node(part, 0)
 
     @agent.workflow()
     def parent():
-        return first.node(quote.map([1]), 0)
+        quotes = quote.map(list(QUOTES), window=1)
+        return child.node([0, quotes] if route == "list in a list" else quotes, 0)
 
     cluster.work(agent, slots=1)
-    with pytest.raises(WorkflowFailedError, match=r"input.amounts.*deleted with its queue"):
-        await (await parent.start()).result()
+    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
+    assert paid == (expected or [])
+    assert ("deleted with its queue" in ended.error) == (expected is None), ended.error
+    assert bool(ended.error) == (expected is None)
+
+
+@pytest.mark.parametrize("first", ["deleted", "list"])
+@pytest.mark.parametrize("route", ["results of a map", "several results"])
+async def test_a_child_s_map_does_not_run_a_deleted_item_as_none(cluster, paid, route, first):
+    agent, quote, pay = partly_deleted(cluster, paid)
+
+    @agent.workflow()
+    def payouts(amounts: Any):
+        return pay.map(amounts)
+
+    @agent.workflow()
+    def parent():
+        if route == "results of a map":
+            return payouts.node(quote.map([first, "none"], window=1))
+        one = quote.node(first)
+        return payouts.node([one, quote.node("none").after(one)])
+
+    cluster.work(agent, slots=1)
+    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
+    assert paid == ([] if first == "deleted" else [ORDERS, None])
+    assert ("deleted with its queue" in ended.error) == (first == "deleted"), ended.error

@@ -104,27 +104,6 @@ def _first_lost(tables: FlowTables, workflow: Workflow, places: Iterable[int]) -
     return next((one for one in places if has_lost_data(tables, workflow, one)), NO_NODE)
 
 
-def lost_arguments(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
-    """Return the `Workflow.lost_inputs` of a child that is started with this input."""
-    if found.lost == NO_NODE:
-        return None
-    if found.arguments:
-        is_single = len(found.arguments) == 1
-        whole = [one for one in found.arguments if (one.name or is_single) and not one.in_list]
-        return tuple([one.name for one in whole if _is_deleted(tables, workflow, one)])
-    if found.lost != IN_WORKFLOW_INPUT:
-        return ("",) if found.is_value else ()
-    return () if found.is_value or found.items else workflow.lost_inputs
-
-
-def _is_deleted(tables: FlowTables, workflow: Workflow, one: Argument) -> bool:
-    if one.kind == ArgumentKind.NODE:
-        return has_lost_data(tables, workflow, tables.graph(workflow).places[one.of])
-    if one.kind == ArgumentKind.INPUT:  # a field is lost with the argument or input that holds it
-        return any(name in ("", one.of.partition(".")[0]) for name in workflow.lost_inputs or ())
-    return one.kind == ArgumentKind.VALUE and bool(one.of)  # see `_of_next_time`
-
-
 def input_of(
     tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, level: int
 ) -> Input:

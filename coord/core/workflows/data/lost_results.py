@@ -40,7 +40,7 @@ LOST_IN_ANCESTOR: Final = (
     f" {FORK_REPEATS}"
 )
 
-_EMPTY: Final = (b"", b"null")
+EMPTY: Final = (b"", b"null")
 
 
 def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
@@ -55,11 +55,11 @@ def record_deletion(tables: FlowTables, workflow: Workflow, task: Task) -> None:
         node.mark_lost(unit)
         if loses_result and node.results is None:
             is_replaced = _last_added(tables, workflow, place, unit) != NO_NODE
-            node.mark_result_lost(unit, task.result not in _EMPTY and not is_replaced)
+            node.mark_result_lost(unit, task.result not in EMPTY and not is_replaced)
             check_added_result(tables, workflow, place, unit)
         return
     if node is not None and node.task == task.serial:
-        tables.nodes.edit((serial, place)).lost_data = task.result not in _EMPTY
+        tables.nodes.edit((serial, place)).lost_data = task.result not in EMPTY
     if loses_result:
         while place != NO_NODE and place not in graph.units:
             place = graph.parents[place]
@@ -86,7 +86,7 @@ def check_added_result(tables: FlowTables, workflow: Workflow, place: int, unit:
     if is_lost(tables, workflow, tail):
         tables.nodes.edit(key).mark_result_lost(unit, has_lost_data(tables, workflow, tail))
     elif tables.nodes[key].has_lost_result(unit):  # the map reaches it only through that task
-        had_data = (single_result(tables, workflow, tail) or b"") not in _EMPTY
+        had_data = (single_result(tables, workflow, tail) or b"") not in EMPTY
         tables.nodes.edit(key).mark_result_lost(unit, had_data)
 
 

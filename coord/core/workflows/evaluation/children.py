@@ -17,8 +17,8 @@ from coord.core.workflows.data.inputs import (
     Input,
     input_of,
     input_of_unit,
-    lost_arguments,
 )
+from coord.core.workflows.data.lost_inputs import lost_paths
 from coord.core.workflows.data.lost_results import loss_of
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
@@ -105,7 +105,7 @@ def start_child(
     start.keys, start.requesters = keys, workflow.requesters
     start.parts, start.retention_ms = parts, workflow.retention_ms
     start.retention_given = workflow.retention_given
-    start.lost_inputs = lost_arguments(tables, workflow, found)
+    start.lost_inputs = lost_paths(tables, workflow, found)
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)

@@ -15,6 +15,7 @@ from coord.core.base.context import Context
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
+from coord.core.workflows.data.lost_inputs import is_list_lost
 from coord.core.workflows.data.lost_results import (
     LIST_DELETED,
     LOST_RESULTS_LEVEL,
@@ -182,10 +183,10 @@ def _items_of(
     if source.kind == ListKind.VALUE:
         return _split(ctx, _value_at(ctx, source.value, ""), _name_of(source))
     if source.kind == ListKind.INPUT:
+        if is_list_lost(workflow, source.field):
+            raise _UnusableError(Why.INPUT_DELETED, _name_of(source))
         ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
         data = _value_at(ctx, workflow.parts or workflow.input, source.field)
-        if source.field in (workflow.lost_inputs or ()) and data is not None and is_null(data):
-            raise _UnusableError(Why.INPUT_DELETED, _name_of(source))
         return _split(ctx, data, _name_of(source))
     place = tables.graph(workflow).places[source.of]
     if source.kind == ListKind.ITEMS:

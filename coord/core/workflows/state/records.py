@@ -269,8 +269,8 @@ class Workflow:
     trace: str = ""  # see `coord.core.base.traces`
     retention_given: bool = False  # by its starter; from level 9 on
     lost_inputs: tuple[str, ...] | None = None
-    """None unless its input lacks a deleted result; then the arguments that are known to be such a
-    result, with "" for the whole input. From level 10 on."""
+    """None unless its input lacks a deleted result; then the paths at which such results are
+    known to belong, with "" for the whole input. From level 10 on."""
     # ---- derived
     extended_until_ms: int = 0  # see `coord.core.workflows.lifecycle.extending`
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`

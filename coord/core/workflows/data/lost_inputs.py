@@ -1,0 +1,101 @@
+"""Where the input of a child workflow has a null in the place of a deleted result.
+
+Each place is a dotted path, and "" is the whole input. Only such a path makes a child's map fail,
+so a null that is a real value never does."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Final
+
+from coord.core.workflows.data.inputs import Input
+from coord.core.workflows.data.lost_results import (
+    EMPTY,
+    IN_WORKFLOW_INPUT,
+    has_lost_data,
+    is_unit_lost,
+)
+from coord.core.workflows.data.results import has_list, result_count, results_of, single_result
+from coord.core.workflows.definitions.graph import NO_NODE
+from coord.core.workflows.definitions.model import Argument, ArgumentKind
+from coord.core.workflows.state.records import Workflow
+from coord.core.workflows.state.tables import FlowTables
+
+_MAX_PATHS: Final = 32
+"""Of one argument, because each child stores them. One is enough to fail a map over that list."""
+
+
+def lost_paths(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
+    """Return the `Workflow.lost_inputs` of a child that is started with this input."""
+    if found.lost == NO_NODE:
+        return None
+    nodes = tables.graph(workflow).nodes
+    results = [Argument(ArgumentKind.NODE, of=nodes[one.place].name) for one in found.before]
+    if arguments := found.arguments or tuple(results):
+        return tuple(
+            _joined(path, below)
+            for path, one in zip(_paths_of(arguments), arguments, strict=True)
+            for below in islice(_lost_in(tables, workflow, one), _MAX_PATHS)
+        )
+    if found.lost != IN_WORKFLOW_INPUT:
+        return ("",) if found.payload in EMPTY else ()
+    return () if found.is_value or found.items else workflow.lost_inputs
+
+
+def is_list_lost(workflow: Workflow, path: str) -> bool:
+    """Return whether a list in the input, or one of its items, is a deleted result."""
+    return any(not one or one.isdecimal() for one in _below(workflow.lost_inputs or (), path))
+
+
+def _paths_of(arguments: tuple[Argument, ...]) -> list[str]:
+    """Return the path of each argument in the input that they make up."""
+    keys = [one.name if one.name or one.in_list else at for at, one in enumerate(arguments)]
+    groups, seen = list(dict.fromkeys(keys)), Counter[str | int]()
+    paths = []
+    for key, one in zip(keys, arguments, strict=True):
+        path = one.name or (str(groups.index(key)) if len(groups) > 1 else "")
+        paths.append(_joined(path, str(seen[key])) if one.in_list else path)
+        seen[key] += 1
+    return paths
+
+
+def _lost_in(tables: FlowTables, workflow: Workflow, one: Argument) -> Iterable[str]:
+    """Return the paths of the deleted results within an argument."""
+    if one.kind == ArgumentKind.NODE:
+        place = tables.graph(workflow).places[one.of]
+        return _below(_lost_at_node(tables, workflow, place), one.field)
+    if one.kind == ArgumentKind.INPUT:
+        return _below(workflow.lost_inputs or (), one.of)
+    # A value names a node if it is the incomplete result of a loop's last round.
+    return ("",) if one.kind == ArgumentKind.VALUE and one.of and one.value in EMPTY else ()
+
+
+def _lost_at_node(tables: FlowTables, workflow: Workflow, place: int) -> Iterator[str]:
+    """A result that is not empty is a child's list with gaps, whose positions are not known."""
+    if not has_lost_data(tables, workflow, place):
+        return
+    if not has_list(tables, workflow, place):
+        if (single_result(tables, workflow, place) or b"") in EMPTY:
+            yield ""
+        return
+    results = results_of(tables, workflow, place, 0, result_count(tables, workflow, place))
+    for unit, (_, result) in enumerate(results):
+        if (result or b"") in EMPTY and is_unit_lost(tables, workflow, place, unit):
+            yield str(unit)
+
+
+def _below(paths: Iterable[str], field: str) -> Iterator[str]:
+    """Yield the paths relative to a field. A field is lost with the value that holds it."""
+    for path in paths:
+        if not path or f"{field}.".startswith(f"{path}."):
+            yield ""
+        elif not field:
+            yield path
+        elif path.startswith(f"{field}."):
+            yield path[len(field) + 1 :]
+
+
+def _joined(path: str, below: str) -> str:
+    return f"{path}.{below}" if path and below else path or below
