@@ -459,3 +459,50 @@ async def test_a_child_s_map_does_not_run_a_deleted_item_as_none(cluster, paid, 
     ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
     assert paid == ([] if first == "deleted" else [ORDERS, None])
     assert ("deleted with its queue" in ended.error) == (first == "deleted"), ended.error
+
+
+@pytest.mark.parametrize("rejected", ["deleted", "list"])
+async def test_a_child_s_map_needs_no_deleted_item_at_an_index_that_it_skips(
+    cluster, paid, rejected
+):
+    agent, quote, _ = partly_deleted(cluster, paid)
+
+    @agent.task()
+    async def approve(name: str) -> str:
+        if name == rejected:
+            raise PermanentError("rejected")
+        return name
+
+    @agent.task()
+    async def pay_approved(amounts: Any, name: str) -> None:
+        paid.append(amounts)
+
+    @agent.workflow()
+    def payouts(amounts: Any):
+        return pay_approved.map(amounts, each(approve.map(["deleted", "list"], tolerate=0.5)))
+
+    @agent.workflow()
+    def parent():
+        return payouts.node(quote.map(["deleted", "list"], window=1))
+
+    cluster.work(agent, slots=1)
+    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
+    assert paid == ([ORDERS] if rejected == "deleted" else [])
+    assert ("the map needs input.0," in ended.error) == (rejected == "list"), ended.error
+
+
+async def test_a_dot_in_an_argument_s_name_is_not_taken_for_a_path(cluster, paid):
+    agent, quote, _ = partly_deleted(cluster, paid)
+    pay = {"queue": "default", "type": "pay", "map": {"over": {"input": "rows"}}}
+    payouts = await cluster.client.workflows.put({"name": "payouts", "nodes": {"pay": pay}})
+    quotes = await cluster.client.workflows.put(quote.definition)
+    arguments = {"rows": {"value": ORDERS}, "rows.0": "lost"}
+    nodes = {
+        "lost": {"workflow": {"digest": quotes.digest}, "input": [{"value": "deleted"}]},
+        "payouts": {"workflow": {"digest": payouts.digest}, "after": ["lost"], "input": arguments},
+    }
+
+    cluster.work(agent, slots=1)
+    await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
+    assert not (await cluster.client.workflows.wait("w")).error
+    assert paid == ORDERS

@@ -1,7 +1,7 @@
 """Where the input of a child workflow has a null in the place of a deleted result.
 
 Each place is a dotted path, and "" is the whole input. Only such a path makes a child's map fail,
-so a null that is a real value never does."""
+so a null that an intact task returned never does."""
 
 from __future__ import annotations
 
@@ -24,13 +24,15 @@ from coord.core.workflows.state.records import Workflow
 from coord.core.workflows.state.tables import FlowTables
 
 _MAX_PATHS: Final = 32
-"""Of one argument, because each child stores them. One is enough to fail a map over that list."""
+"""The paths kept per argument. Each child stores them, and one is enough to fail a map."""
 
 
 def lost_paths(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
     """Return the `Workflow.lost_inputs` of a child that is started with this input."""
     if found.lost == NO_NODE:
         return None
+    if any("." in one.name for one in found.arguments):  # a path would be ambiguous
+        return ()
     nodes = tables.graph(workflow).nodes
     results = [Argument(ArgumentKind.NODE, of=nodes[one.place].name) for one in found.before]
     if arguments := found.arguments or tuple(results):
@@ -44,9 +46,14 @@ def lost_paths(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[st
     return () if found.is_value or found.items else workflow.lost_inputs
 
 
-def is_list_lost(workflow: Workflow, path: str) -> bool:
-    """Return whether a list in the input, or one of its items, is a deleted result."""
-    return any(not one or one.isdecimal() for one in _below(workflow.lost_inputs or (), path))
+def is_input_lost(workflow: Workflow, path: str) -> bool:
+    """Return whether the value at a path of the input is a deleted result, or a field of one."""
+    return "" in _below(workflow.lost_inputs or (), path)
+
+
+def lost_items(workflow: Workflow, path: str) -> list[int]:
+    """Return the indexes of the deleted results in the list at a path of the input."""
+    return [int(one) for one in _below(workflow.lost_inputs or (), path) if one.isdecimal()]
 
 
 def _paths_of(arguments: tuple[Argument, ...]) -> list[str]:
@@ -73,7 +80,8 @@ def _lost_in(tables: FlowTables, workflow: Workflow, one: Argument) -> Iterable[
 
 
 def _lost_at_node(tables: FlowTables, workflow: Workflow, place: int) -> Iterator[str]:
-    """A result that is not empty is a child's list with gaps, whose positions are not known."""
+    """Yield the paths of a node's deleted results. Skip a result that is not empty: it is a
+    child's list, and the positions of its deleted entries are not known."""
     if not has_lost_data(tables, workflow, place):
         return
     if not has_list(tables, workflow, place):

@@ -66,6 +66,7 @@ from coord.core.workflows.state.tables import FlowTables
 
 _NO_UNIT: Final = -1
 _RESULTS_A_STEP: Final = 10  # of `Context.steps_left`: to read so many takes as long
+_PATHS_A_STEP: Final = 100
 
 
 def start_child(
@@ -106,6 +107,7 @@ def start_child(
     start.parts, start.retention_ms = parts, workflow.retention_ms
     start.retention_given = workflow.retention_given
     start.lost_inputs = lost_paths(tables, workflow, found)
+    ctx.steps_left -= len(workflow.lost_inputs or ()) * len(found.arguments) // _PATHS_A_STEP
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)

@@ -15,7 +15,7 @@ from coord.core.base.context import Context
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
-from coord.core.workflows.data.lost_inputs import is_list_lost
+from coord.core.workflows.data.lost_inputs import is_input_lost, lost_items
 from coord.core.workflows.data.lost_results import (
     LIST_DELETED,
     LOST_RESULTS_LEVEL,
@@ -31,6 +31,7 @@ from coord.core.workflows.data.results import (
     maps_returned_lists,
     result_count,
     results_of,
+    rows_between,
     single_result,
     source_of,
 )
@@ -141,6 +142,7 @@ def gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> bo
             tables.jobs.append(Job(JobKind.GATHER, workflow.serial, place, found.at))
             return False
         _check_lengths(sources, item_counts(tables, workflow, place))
+        _check_items(tables, workflow, place, sources)
     except _NotAtHandError as error:
         if not wait_for_values(ctx, tables, job, error.needed, error.later):
             end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(too_much_to_read()))
@@ -183,7 +185,7 @@ def _items_of(
     if source.kind == ListKind.VALUE:
         return _split(ctx, _value_at(ctx, source.value, ""), _name_of(source))
     if source.kind == ListKind.INPUT:
-        if is_list_lost(workflow, source.field):
+        if is_input_lost(workflow, source.field):
             raise _UnusableError(Why.INPUT_DELETED, _name_of(source))
         ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
         data = _value_at(ctx, workflow.parts or workflow.input, source.field)
@@ -279,6 +281,16 @@ def _check_lengths(sources: tuple[MapList, ...], counts: list[int]) -> None:
     if len(set(counts)) > 1:
         pairs = [f"{_name_of(one)}: {count}" for one, count in zip(sources, counts, strict=True)]
         raise _UnusableError(Why.UNEQUAL_LISTS, ", ".join(pairs))
+
+
+def _check_items(
+    tables: FlowTables, workflow: Workflow, place: int, sources: tuple[MapList, ...]
+) -> None:
+    """Refuse a deleted item, unless the map skips its index because another list has none there."""
+    for source in [one for one in sources if one.kind == ListKind.INPUT]:
+        for index in lost_items(workflow, source.field):
+            if any(rows_between(tables, workflow, place, index, index + 1)):
+                raise _UnusableError(Why.INPUT_DELETED, f"{_name_of(source)}.{index}")
 
 
 def _name_of(source: MapList) -> str:

@@ -137,7 +137,7 @@ class Why(IntEnum):
     NOT_A_LIST = 60  # what a map is to work on, with this name
     UNEQUAL_LISTS = 61  # the lists of a map, with their lengths
     TOO_MANY_ITEMS = 62  # in the list with this name
-    INPUT_DELETED = 63  # the list with this name, in a workflow's input, was a deleted result
+    INPUT_DELETED = 63  # the list or item with this name, in the input, was a deleted result
     LARGE_OPTION = 235  # as NO_VALUE, but the source is behind a pointer
     LARGE_LIST = 236  # as NOT_A_LIST, but it is behind a pointer
 
