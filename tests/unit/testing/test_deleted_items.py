@@ -506,3 +506,25 @@ async def test_a_dot_in_an_argument_s_name_is_not_taken_for_a_path(cluster, paid
     await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
     assert not (await cluster.client.workflows.wait("w")).error
     assert paid == ORDERS
+
+
+@pytest.mark.parametrize("index", ["5", "35"])
+@pytest.mark.parametrize("name", ["lost", "lost too"])
+async def test_every_entry_of_a_long_deleted_list_fails_a_map(cluster, paid, name, index):
+    """Neither the length of the list nor a dot in another argument's name hides the loss."""
+    agent, _, _ = partly_deleted(cluster, paid)
+    pay = {"queue": "default", "type": "pay", "map": {"over": {"input": f"{name}.{index}"}}}
+    payouts = await cluster.client.workflows.put({"name": "payouts", "nodes": {"pay": pay}})
+    arguments = {"lost": "all", "lost too": {"value": [ORDERS] * 40}, "a.b": {"value": 0}}
+    tidy = {"queue": "default", "type": "tidy", "input": [{"value": "deleted"}]}
+    nodes = {
+        "all": {"queue": "prices", "type": "prices", "map": {"over": {"value": ["list"] * 40}}},
+        "tidy": {**tidy, "after": ["all"]},
+        "payouts": {"workflow": {"digest": payouts.digest}, "after": ["tidy"], "input": arguments},
+    }
+
+    cluster.work(agent, slots=1)
+    await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
+    ended = await cluster.client.workflows.wait("w")
+    assert ("deleted with its queue" in ended.error) == (name == "lost"), ended.error
+    assert paid == ([] if name == "lost" else ORDERS)

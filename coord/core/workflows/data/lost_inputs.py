@@ -26,13 +26,17 @@ from coord.core.workflows.state.tables import FlowTables
 _MAX_PATHS: Final = 32
 """The paths kept per argument. Each child stores them, and one is enough to fail a map."""
 
+_EVERY: Final = "\0"
+"""The last step of a path that stands for every entry of a list. No name contains it."""
+
 
 def lost_paths(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
     """Return the `Workflow.lost_inputs` of a child that is started with this input."""
     if found.lost == NO_NODE:
         return None
-    if any("." in one.name for one in found.arguments):  # a path would be ambiguous
-        return ()
+    dotted = {one.name for one in found.arguments if "." in one.name}
+    if any(name.startswith(f"{one.name}.") for name in dotted for one in found.arguments):
+        return ()  # "a.b" could be an argument, or a field of "a"
     nodes = tables.graph(workflow).nodes
     results = [Argument(ArgumentKind.NODE, of=nodes[one.place].name) for one in found.before]
     if arguments := found.arguments or tuple(results):
@@ -89,15 +93,18 @@ def _lost_at_node(tables: FlowTables, workflow: Workflow, place: int) -> Iterato
             yield ""
         return
     results = results_of(tables, workflow, place, 0, result_count(tables, workflow, place))
-    for unit, (_, result) in enumerate(results):
-        if (result or b"") in EMPTY and is_unit_lost(tables, workflow, place, unit):
-            yield str(unit)
+    empty = [unit for unit, (_, result) in enumerate(results) if (result or b"") in EMPTY]
+    lost = [unit for unit in empty if is_unit_lost(tables, workflow, place, unit)]
+    if len(lost) == len(results) > _MAX_PATHS:
+        yield _EVERY
+    yield from map(str, lost)
 
 
 def _below(paths: Iterable[str], field: str) -> Iterator[str]:
     """Yield the paths relative to a field. A field is lost with the value that holds it."""
     for path in paths:
-        if not path or f"{field}.".startswith(f"{path}."):
+        is_entry = field and path.endswith(_EVERY) and field.startswith(path[:-1])
+        if is_entry or not path or f"{field}.".startswith(f"{path}."):
             yield ""
         elif not field:
             yield path
