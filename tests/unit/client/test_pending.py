@@ -90,10 +90,13 @@ async def test_a_call_that_has_failed_as_never_sent_is_not_sent_afterwards():
     first = asyncio.create_task(stream.call("/m", b"first", 60, ()))
     await channel.is_writing.wait()
 
-    # A stalled loop frees the writer and meets the deadline in the same turn.
+    def stall():
+        """Pass the deadline. The loop's next turn then frees the writer and meets the deadline."""
+        time.sleep(0.02)
+        loop.call_soon(channel.is_free.set)
+
     loop = asyncio.get_running_loop()
-    loop.call_later(0.001, channel.is_free.set)
-    loop.call_soon(time.sleep, 0.02)
+    loop.call_soon(stall)
     with pytest.raises(UnavailableError):
         await stream.call("/m", b"second", 0.01, ())
 
