@@ -528,3 +528,50 @@ async def test_every_entry_of_a_long_deleted_list_fails_a_map(cluster, paid, nam
     ended = await cluster.client.workflows.wait("w")
     assert ("deleted with its queue" in ended.error) == (name == "lost"), ended.error
     assert paid == ([] if name == "lost" else ORDERS)
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("given.partly.69", None),
+        ("given.partly.70", ORDERS),
+        ("given.partly.71", None),
+        ("given.partly.72", []),  # past the end
+        ("given.wholly.69", None),
+        ("given.wholly.70", []),
+        ("given.wholly.05", []),  # not an index
+        ("given.several.39", None),
+    ],
+)
+async def test_long_lists_hide_no_deleted_entry_from_a_grandchild(cluster, paid, path, expected):
+    agent, quote, _ = partly_deleted(cluster, paid)
+    put = cluster.client.workflows.put
+
+    def in_child(stored, **more):
+        return {"workflow": {"digest": stored.digest}, **more}
+
+    def quoted(names):
+        return in_child(quotes, map={"over": {"value": names}, "window": 1})
+
+    # An argument is null in a child if its field is missing, so a map over it runs nothing.
+    pay = {"queue": "default", "type": "pay", "map": {"over": {"input": "amounts"}}}
+    leaf = await put({"name": "leaf", "nodes": {"pay": pay}})
+    arguments = {"amounts": {"input": path}}
+    picks = await put({"name": "picks", "nodes": {"leaf": in_child(leaf, input=arguments)}})
+    arguments = {"given": {"input": "*"}}
+    outer = await put({"name": "outer", "nodes": {"picks": in_child(picks, input=arguments)}})
+    quotes = await put(quote.definition)
+    arguments = {"wholly": "wholly", "partly": "partly", "several": ["one"] * 40}
+    nodes = {
+        "wholly": quoted(["deleted"] * 70),
+        "partly": {**quoted(["deleted"] * 70 + ["list", "deleted"]), "after": ["wholly"]},
+        "one": in_child(quotes, input=[{"value": "deleted"}], after=["partly"]),
+        "outer": in_child(outer, input=arguments, after=["one"]),
+    }
+
+    cluster.work(agent, slots=1)
+    await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
+    ended = await cluster.client.workflows.wait("w")
+    assert paid == (expected or [])
+    assert ("deleted with its queue" in ended.error) == (expected is None), ended.error
+    assert bool(ended.error) == (expected is None)

@@ -5,9 +5,10 @@ so a null that an intact task returned never does."""
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from itertools import islice
+from itertools import groupby, islice
 from typing import Final
 
 from coord.core.workflows.data.inputs import Input
@@ -23,11 +24,14 @@ from coord.core.workflows.definitions.model import Argument, ArgumentKind
 from coord.core.workflows.state.records import Workflow
 from coord.core.workflows.state.tables import FlowTables
 
-_MAX_PATHS: Final = 32
-"""The paths kept per argument. Each child stores them, and one is enough to fail a map."""
+_MAX_PATHS: Final = 64
+"""The paths kept per argument, because each child stores them. A node has at most as many
+arguments, so a child can pass on its whole input as one."""
 
-_EVERY: Final = "\0"
-"""The last step of a path that stands for every entry of a list. No name contains it."""
+_RANGE: Final = "\0"
+"""Starts a last step "START:STOP", which stands for adjacent entries of a list. No name has it."""
+
+_INDEX: Final = re.compile(r"0|[1-9][0-9]{0,8}")
 
 
 def lost_paths(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
@@ -55,9 +59,9 @@ def is_input_lost(workflow: Workflow, path: str) -> bool:
     return "" in _below(workflow.lost_inputs or (), path)
 
 
-def lost_items(workflow: Workflow, path: str) -> list[int]:
+def lost_items(workflow: Workflow, path: str) -> list[range]:
     """Return the indexes of the deleted results in the list at a path of the input."""
-    return [int(one) for one in _below(workflow.lost_inputs or (), path) if one.isdecimal()]
+    return [found for one in _below(workflow.lost_inputs or (), path) if (found := _indexes(one))]
 
 
 def _paths_of(arguments: tuple[Argument, ...]) -> list[str]:
@@ -95,21 +99,36 @@ def _lost_at_node(tables: FlowTables, workflow: Workflow, place: int) -> Iterato
     results = results_of(tables, workflow, place, 0, result_count(tables, workflow, place))
     empty = [unit for unit, (_, result) in enumerate(results) if (result or b"") in EMPTY]
     lost = [unit for unit in empty if is_unit_lost(tables, workflow, place, unit)]
-    if len(lost) == len(results) > _MAX_PATHS:
-        yield _EVERY
-    yield from map(str, lost)
+    for _, adjacent in groupby(enumerate(lost), lambda pair: pair[1] - pair[0]):
+        units = [unit for _, unit in adjacent]
+        yield f"{_RANGE}{units[0]}:{units[-1] + 1}"
 
 
 def _below(paths: Iterable[str], field: str) -> Iterator[str]:
     """Yield the paths relative to a field. A field is lost with the value that holds it."""
     for path in paths:
-        is_entry = field and path.endswith(_EVERY) and field.startswith(path[:-1])
-        if is_entry or not path or f"{field}.".startswith(f"{path}."):
+        if not path or _is_in_range(field, path) or f"{field}.".startswith(f"{path}."):
             yield ""
         elif not field:
             yield path
         elif path.startswith(f"{field}."):
             yield path[len(field) + 1 :]
+
+
+def _is_in_range(field: str, path: str) -> bool:
+    """Return whether the path ends with a range, and the field is within one of its entries."""
+    start = path.find(_RANGE)
+    if start < 0 or not field.startswith(path[:start]):
+        return False
+    step = field[start:].partition(".")[0]
+    return bool(_INDEX.fullmatch(step)) and int(step) in _indexes(path[start:])
+
+
+def _indexes(step: str) -> range:
+    """Return the entries of a list that a step stands for. A name stands for none."""
+    if step.startswith(_RANGE):
+        return range(*map(int, step[1:].split(":")))
+    return range(int(step), int(step) + 1) if _INDEX.fullmatch(step) else range(0)
 
 
 def _joined(path: str, below: str) -> str:

@@ -288,9 +288,11 @@ def _check_items(
 ) -> None:
     """Refuse a deleted item, unless the map skips its index because another list has none there."""
     for source in [one for one in sources if one.kind == ListKind.INPUT]:
-        for index in lost_items(workflow, source.field):
-            if any(rows_between(tables, workflow, place, index, index + 1)):
-                raise _UnusableError(Why.INPUT_DELETED, f"{_name_of(source)}.{index}")
+        for lost in lost_items(workflow, source.field):
+            rows = rows_between(tables, workflow, place, lost.start, lost.stop)
+            for index, row in enumerate(rows, lost.start):
+                if row:
+                    raise _UnusableError(Why.INPUT_DELETED, f"{_name_of(source)}.{index}")
 
 
 def _name_of(source: MapList) -> str:
