@@ -87,7 +87,7 @@ class SlowChannel:
 async def test_a_call_that_has_failed_as_never_sent_is_not_sent_afterwards():
     channel = SlowChannel()
     stream = CallStream(channel)
-    first = asyncio.create_task(stream.call("/m", b"first", 60, ()))
+    first = asyncio.create_task(stream.call("/m", b"first", 3600, ()))
     await channel.is_writing.wait()
 
     def stall():
