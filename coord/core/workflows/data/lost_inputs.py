@@ -25,8 +25,7 @@ from coord.core.workflows.state.records import Workflow
 from coord.core.workflows.state.tables import FlowTables
 
 _MAX_PATHS: Final = 64
-"""The paths kept per argument, because each child stores them. A node has at most as many
-arguments, so a child can pass on its whole input as one."""
+"""The paths kept per argument. Each child stores them, and one is enough to fail a map."""
 
 _RANGE: Final = "\0"
 """Starts a last step "START:STOP", which stands for adjacent entries of a list. No name has it."""
@@ -106,22 +105,21 @@ def _lost_at_node(tables: FlowTables, workflow: Workflow, place: int) -> Iterato
 
 def _below(paths: Iterable[str], field: str) -> Iterator[str]:
     """Yield the paths relative to a field. A field is lost with the value that holds it."""
+    prefix = f"{field}."
     for path in paths:
-        if not path or _is_in_range(field, path) or f"{field}.".startswith(f"{path}."):
+        if not path or _is_in_range(prefix, path) or prefix.startswith(f"{path}."):
             yield ""
         elif not field:
             yield path
-        elif path.startswith(f"{field}."):
-            yield path[len(field) + 1 :]
+        elif path.startswith(prefix):
+            yield path[len(prefix) :]
 
 
-def _is_in_range(field: str, path: str) -> bool:
-    """Return whether the path ends with a range, and the field is within one of its entries."""
+def _is_in_range(prefix: str, path: str) -> bool:
+    """Return whether the path ends with a range, and the prefix is within one of its entries."""
     start = path.find(_RANGE)
-    if start < 0 or not field.startswith(path[:start]):
-        return False
-    step = field[start:].partition(".")[0]
-    return bool(_INDEX.fullmatch(step)) and int(step) in _indexes(path[start:])
+    step = _INDEX.match(prefix, start) if start >= 0 and prefix.startswith(path[:start]) else None
+    return step is not None and prefix[step.end()] == "." and int(step[0]) in _indexes(path[start:])
 
 
 def _indexes(step: str) -> range:
