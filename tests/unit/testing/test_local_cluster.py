@@ -378,11 +378,12 @@ async def test_everything_is_as_before_afterwards() -> None:
     loop = asyncio.get_running_loop()
     before = clock.now_s, loop.get_task_factory(), loop.time
     rings = asyncio.Event()
-    loop.call_later(0.05, rings.set)
+    loop.call_later(600, rings.set)
     began = loop.time()
     async with LocalCluster() as cluster:
+        await cluster.advance(300)
         assert not rings.is_set()
-        await cluster.advance(0.05)
+        await cluster.advance(300)
         assert rings.is_set()
         rings.clear()
         loop.call_later(0.05, rings.set)
