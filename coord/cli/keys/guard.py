@@ -5,9 +5,10 @@ may have the lock, whatever has become of its parent.
 
 FD is a socket to the parent, which sends the end of the lease as known so far: seconds on the
 monotonic clock, which all processes of a machine share. GRACE_S before that end, and at once when
-the parent is gone, the command and everything below it get SIGTERM, and at the end SIGKILL. So it
-does not matter whether the parent was killed, is suspended or cannot reach the cluster. On Linux
-the command is killed if the guard itself is.
+the parent is gone, the command and everything below it get SIGTERM. They get SIGKILL a quarter of
+GRACE_S before the end, because finding and ending them takes time. So it does not matter whether
+the parent was killed, is suspended or cannot reach the cluster. On Linux the command is killed if
+the guard itself is.
 
 A script of its own that imports the standard library only, so that it starts in a moment.
 """
@@ -90,14 +91,14 @@ class Guard:
             self._told = self._told[whole:]
 
     def _end(self, child: subprocess.Popen[bytes]) -> None:
-        """Send SIGTERM, and SIGKILL at the end of the lease: nobody may go on working without the
-        lock."""
+        """Send SIGTERM, then SIGKILL, so that nothing is running when the lease ends."""
         with contextlib.suppress(OSError):
             self._link.send(ENDED_IT)
         told: set[int] = set()
+        kill_at_s = self._lease_end_s - self._grace_s / 4
         while below := _descendants(os.getpid()):
             child.poll()
-            force = time.monotonic() >= self._lease_end_s
+            force = time.monotonic() >= kill_at_s
             for pid in below if force else below - told:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, signal.SIGKILL if force else signal.SIGTERM)

@@ -105,16 +105,16 @@ def test_a_command_that_cannot_run() -> None:
         assert running.process.stderr.read() == "coord: command not found: /no/such/command\n"
 
 
-def test_all_that_the_command_started_ends_with_the_lease() -> None:
-    with guarded(stubborn(), grace_s=1.5) as running:
+@pytest.mark.slow
+def test_all_that_the_command_started_ends_before_the_lease() -> None:
+    with guarded(stubborn(), grace_s=8.0) as running:
         pids = running.pids()
         assert len(pids) == 2
-        running.tell(2.5)
+        running.tell(4.0)
+        until(lambda: gone(pids))
+        # The child ignores SIGTERM, so it runs until the SIGKILL.
+        assert running.lease_end_s - 2.0 <= time.monotonic() < running.lease_end_s
         running.process.wait(20)
-        ended_at_s = time.monotonic()
-        assert gone(pids)
-        # The child ignores SIGTERM, so it took SIGKILL, and not before the end of the lease.
-        assert running.lease_end_s <= ended_at_s
         assert running.link.recv(16) == guard.ENDED_IT
 
 
