@@ -5,7 +5,6 @@ so a null that an intact task returned never does."""
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
@@ -30,7 +29,7 @@ _MAX_PATHS: Final = 64
 _RANGE: Final = "\0"
 """Starts a last step "START:STOP", which stands for adjacent entries of a list. No name has it."""
 
-_INDEX: Final = re.compile(r"0|[1-9][0-9]{0,8}")
+_MAX_DIGITS: Final = 9  # of an index
 
 
 def lost_paths(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[str, ...] | None:
@@ -118,15 +117,21 @@ def _below(paths: Iterable[str], field: str) -> Iterator[str]:
 def _is_in_range(prefix: str, path: str) -> bool:
     """Return whether the path ends with a range, and the prefix is within one of its entries."""
     start = path.find(_RANGE)
-    step = _INDEX.match(prefix, start) if start >= 0 and prefix.startswith(path[:start]) else None
-    return step is not None and prefix[step.end()] == "." and int(step[0]) in _indexes(path[start:])
+    if start < 0 or not prefix.startswith(path[:start]):
+        return False
+    step = prefix[start : start + _MAX_DIGITS + 1].partition(".")[0]
+    return _is_index(step) and int(step) in _indexes(path[start:])
+
+
+def _is_index(step: str) -> bool:
+    return len(step) <= _MAX_DIGITS and step.isdecimal() and str(int(step)) == step
 
 
 def _indexes(step: str) -> range:
     """Return the entries of a list that a step stands for. A name stands for none."""
     if step.startswith(_RANGE):
         return range(*map(int, step[1:].split(":")))
-    return range(int(step), int(step) + 1) if _INDEX.fullmatch(step) else range(0)
+    return range(int(step), int(step) + 1) if _is_index(step) else range(0)
 
 
 def _joined(path: str, below: str) -> str:
