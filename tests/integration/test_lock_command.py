@@ -66,7 +66,8 @@ async def test_a_suspended_holder_leaves_nothing_running_beside_the_next_one() -
         os.kill(process.pid, signal.SIGSTOP)
         async with Client(node.address) as client:
             assert await client.locks.acquire("l", wait_ms=30_000) is not None
-            assert [pid for pid in working if is_running(pid)] == []
+            running = [pid for pid in working if is_running(pid)]
+            assert not running, (working, psutil.Process(process.pid).children(recursive=True))
             os.kill(process.pid, signal.SIGCONT)
             _, errors = await asyncio.wait_for(process.communicate(), 30)
         assert process.returncode == 1
