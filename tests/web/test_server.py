@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import ssl
 from contextlib import asynccontextmanager
 
@@ -34,9 +35,11 @@ NO_CLUSTER = "unused:1"
 
 @asynccontextmanager
 async def connected(port: int, request: bytes):
-    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    """Send the request before the server, which runs on this loop, starts its read timeout."""
+    connection = socket.create_connection(("127.0.0.1", port))
+    connection.sendall(request)
+    reader, writer = await asyncio.open_connection(sock=connection)
     try:
-        writer.write(request)
         yield reader
     finally:
         writer.transport.abort()

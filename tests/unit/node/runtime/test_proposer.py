@@ -31,6 +31,7 @@ from coord.replication.port import (
     OutcomeUnknownError,
     WriteBlockedError,
 )
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -237,6 +238,7 @@ async def test_who_gave_up_before_is_not_logged() -> None:
     assert not kept.done()
 
 
+@on_virtual_time
 async def test_held_requests_share_one_entry() -> None:
     _, replicator, submit = make()
     futures = [submit(hold_ms=30) for _ in range(10)]
