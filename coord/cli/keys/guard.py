@@ -5,10 +5,9 @@ may have the lock, whatever has become of its parent.
 
 FD is a socket to the parent, which sends the end of the lease as known so far: seconds on the
 monotonic clock, which all processes of a machine share. GRACE_S before that end, and at once when
-the parent is gone, the command and everything below it get SIGTERM. They get SIGKILL a quarter of
-GRACE_S before the end, because finding and ending them takes time. So it does not matter whether
-the parent was killed, is suspended or cannot reach the cluster. On Linux the command is killed if
-the guard itself is.
+the parent is gone, the command and everything below it get SIGTERM. They get SIGKILL shortly before
+the end. So it does not matter whether the parent was killed, is suspended or cannot reach the
+cluster. On Linux the command is killed if the guard itself is.
 
 A script of its own that imports the standard library only, so that it starts in a moment.
 """
@@ -33,6 +32,7 @@ ENDED_IT: Final = b"L"  # to the parent: the command was ended for the lease
 _NOT_FOUND, _NOT_EXECUTABLE = 127, 126  # as shells report them
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 _SWEEP_S = 0.05
+_KILL_MARGIN_S = 0.5  # for finding and ending the processes on a busy machine
 
 
 class Guard:
@@ -95,7 +95,7 @@ class Guard:
         with contextlib.suppress(OSError):
             self._link.send(ENDED_IT)
         told: set[int] = set()
-        kill_at_s = self._lease_end_s - self._grace_s / 4
+        kill_at_s = self._lease_end_s - min(_KILL_MARGIN_S, self._grace_s / 4)
         while below := _descendants(os.getpid()):
             child.poll()
             force = time.monotonic() >= kill_at_s
@@ -103,7 +103,7 @@ class Guard:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, signal.SIGKILL if force else signal.SIGTERM)
             told |= below
-            time.sleep(_SWEEP_S)
+            time.sleep(_SWEEP_S if force else min(_SWEEP_S, max(0, kill_at_s - time.monotonic())))
             _reap(child.pid)
 
 

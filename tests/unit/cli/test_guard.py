@@ -11,6 +11,8 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import psutil
 import pytest
@@ -105,17 +107,32 @@ def test_a_command_that_cannot_run() -> None:
         assert running.process.stderr.read() == "coord: command not found: /no/such/command\n"
 
 
-@pytest.mark.slow
-def test_all_that_the_command_started_ends_before_the_lease() -> None:
-    with guarded(stubborn(), grace_s=8.0) as running:
+def test_all_that_the_command_started_ends_with_the_lease() -> None:
+    with guarded(stubborn(), grace_s=1.5) as running:
         pids = running.pids()
         assert len(pids) == 2
-        running.tell(4.0)
+        running.tell(2.5)
         until(lambda: gone(pids))
         # The child ignores SIGTERM, so it runs until the SIGKILL.
-        assert running.lease_end_s - 2.0 <= time.monotonic() < running.lease_end_s
+        assert running.lease_end_s - 1.5 / 4 <= time.monotonic()
         running.process.wait(20)
         assert running.link.recv(16) == guard.ENDED_IT
+
+
+@pytest.mark.parametrize(("grace_s", "margin_s"), [(0.04, 0.01), (1, 0.25), (5, 0.5), (10, 0.5)])
+def test_sigkill_comes_shortly_before_the_lease_ends(monkeypatch, grace_s, margin_s):
+    slept, sent = [], {}
+    clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
+    system = SimpleNamespace(
+        getpid=os.getpid, kill=lambda _, number: sent.setdefault(number, clock.monotonic())
+    )
+    monkeypatch.setattr(guard, "time", clock)
+    monkeypatch.setattr(guard, "os", system)
+    monkeypatch.setattr(guard, "_descendants", lambda _: set() if signal.SIGKILL in sent else {7})
+    monkeypatch.setattr(guard, "_reap", lambda _: None)
+
+    guard.Guard(Mock(), grace_s)._end(Mock())  # the lease ends in `grace_s`
+    assert sent == {signal.SIGTERM: 0, signal.SIGKILL: pytest.approx(grace_s - margin_s)}
 
 
 def test_a_lease_that_is_renewed_keeps_the_command() -> None:
