@@ -22,6 +22,7 @@ from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode
 from agentnode.errors import PermanentError
 from coord.client.serializer.annotations import annotation_of, written_annotations
+from coord.client.serializer.dropping import dropped_fields, renamed_fields, without_dropped
 from coord.client.serializer.plain import to_json
 from coord.client.serializer.typed import ValidationError, write_unchecked
 
@@ -62,12 +63,23 @@ def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
         seen = decode_outcome(data, returns, name)
     except PermanentError:
         return data, MISMATCH
-    if returns is Any and seen != value and (change := next(_changes(value, seen), "")):
+    if returns is not Any:
+        # A dict in place of a model may have extra keys, which would later pass for lost fields.
+        is_exact = isinstance(value, bytes) or _is_equal(seen, value)
+        return data if is_exact else without_dropped(_value_type(returns), data), seen
+    if seen != value and (change := next(_changes(value, seen), "")):
         warn_once_per_process(
             f"{call.span_name!r} has no return annotation, so {change}. Annotate its return type to"
             " get the value unchanged; for a lambda or a built-in, write a function"
         )
     return data, seen
+
+
+def _is_equal(one: object, other: object) -> bool:
+    try:
+        return bool(one == other)
+    except (TypeError, ValueError):  # as for arrays
+        return False
 
 
 def _changes(value: object, seen: object) -> Iterator[str]:
@@ -140,6 +152,16 @@ def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
         raise PermanentError(
             f"the outcome of {name!r} does not match its return annotation: {text_of(error)}"
         ) from None
+
+
+def lost_fields(data: bytes, returns: Any, *, only_renamed: bool = False) -> list[str]:
+    """Return the sorted names of the fields of a stored outcome that `decode_outcome` would ignore.
+    `only_renamed` leaves out a field unless another one of its object would get a default.
+
+    Call this only for an outcome that can be decoded."""
+    if returns is Any or data[:1] == _BYTES or is_mismatch(data):
+        return []
+    return (renamed_fields if only_renamed else dropped_fields)(_value_type(returns), data)
 
 
 def _read_mismatch(data: bytes, returns: Any, name: str) -> Any:

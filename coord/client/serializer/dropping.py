@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import pydantic_core
 
-from coord.client.serializer.readers import BRANCHES
+from coord.client.serializer.readers import BRANCHES, Adapt
 from coord.client.serializer.schemas import converts
 from coord.client.serializer.typed import ValueType
 
@@ -37,6 +37,17 @@ def dropped_fields(kind: ValueType, data: bytes, replacement: bytes = b"") -> li
     names = {path[-1] for path in ignored - _ignored(kind, written) - _ignored(kind, replacement)}
     # The other members of a union report the fields of the right one as unknown.
     return sorted({one for one in names if pydantic_core.to_json(one) not in written} or names)
+
+
+def renamed_fields(kind: ValueType, data: bytes) -> list[str]:
+    """Return the `dropped_fields` of the objects in which another field would get its default,
+    which is what a rename looks like."""
+    if not (names := dropped_fields(kind, data)):
+        return []
+    problems = _problems(kind, data, _without_defaults)
+    defaulted = {_path_of(one)[:-1] for one in problems if one["type"] == "missing"}
+    renamed = {path[-1] for path in _ignored(kind, data) if path[:-1] in defaulted}
+    return [name for name in names if name in renamed]
 
 
 def without_dropped(kind: ValueType, data: bytes) -> bytes:
@@ -63,12 +74,9 @@ def _ignored(kind: ValueType, data: bytes) -> set[_Path]:
     """Return the paths of the unknown keys in some data, without the indexes of lists."""
     if not data:
         return set()
-    problems, looked_up = list[pydantic_core.ErrorDetails](), list[_Key]()
-    token = _looked_up.set(looked_up)
+    token = _looked_up.set(looked_up := list[_Key]())
     try:
-        kind.read_with(data, _forbidding)
-    except pydantic_core.ValidationError as error:
-        problems = error.errors(include_url=False, include_context=False)
+        problems = _problems(kind, data, _forbidding)
     finally:
         _looked_up.reset(token)
     if not problems:
@@ -79,11 +87,29 @@ def _ignored(kind: ValueType, data: bytes) -> set[_Path]:
     names = {one["loc"][-1] for one in unknown}
     used = {(str(key), repr(key.value)) for key in looked_up if str(key) in names}
     return {
-        tuple(step for step in one["loc"] if isinstance(step, str) and step not in BRANCHES)
+        _path_of(one)
         for one in unknown
         if isinstance(one["loc"][-1], str)
         and not (used and (one["loc"][-1], repr(one["input"])) in used)
     }
+
+
+def _problems(kind: ValueType, data: bytes, adapt: Adapt) -> list[pydantic_core.ErrorDetails]:
+    try:
+        kind.read_with(data, adapt)
+    except pydantic_core.ValidationError as error:
+        return error.errors(include_url=False, include_context=False)
+    return []
+
+
+def _path_of(problem: pydantic_core.ErrorDetails) -> _Path:
+    return tuple(step for step in problem["loc"] if isinstance(step, str) and step not in BRANCHES)
+
+
+def _without_defaults(node: Any) -> Any:
+    """Change a copy of a core schema so that it requires the fields that have a default."""
+    node.pop("custom_init", None)  # it would validate with the class's own schema
+    return node["schema"] if node.get("type") == "default" else node
 
 
 def _forbidding(node: Any) -> Any:

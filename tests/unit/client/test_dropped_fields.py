@@ -21,7 +21,7 @@ from pydantic import (
 )
 from typing_extensions import TypedDict
 
-from coord.client.serializer.dropping import dropped_fields
+from coord.client.serializer.dropping import dropped_fields, renamed_fields
 from coord.client.serializer.typed import ValueType
 
 
@@ -139,6 +139,24 @@ CAT = {"kind": "cat", "lives": 9}
 @pytest.mark.parametrize("strict", [True, False])
 def test_dropped_fields(kind, data, expected, strict):
     assert dropped_fields(ValueType(kind, strict=strict), json.dumps(data).encode()) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "data", "expected"),
+    [
+        *[(one, {"old": 2}, ["old"]) for one in (Model, Data, Checked, Custom, Model | None)],
+        *[(one, OLD, []) for one in (Model, Data, Checked, Custom, Typed)],
+        *[(one, {"old": 2}, []) for one in (Aliased, Moving, Open)],
+        (Model, {}, []),
+        (dict[str, list[Data]], {"a": [{"old": 2}]}, ["old"]),
+        (Tree, {"parts": [{**OLD, "parts": []}]}, []),
+        (Tree, {**OLD, "parts": [{"older": 1, "parts": []}]}, ["older"]),
+        *[(one, {**CAT, "old": 1}, ["old"]) for one in (Pet, Cat | Dog)],
+        *[(one, {**CAT, **OLD}, []) for one in (Pet, Cat | Dog)],
+    ],
+)
+def test_renamed_fields(kind, data, expected):
+    assert renamed_fields(ValueType(kind, strict=False), json.dumps(data).encode()) == expected
 
 
 def test_a_replacement_that_has_the_field_loses_nothing():
