@@ -77,8 +77,8 @@ def raised_at(*levels: int, long: bool = True) -> object:
 @pytest.mark.parametrize(
     "levels",
     [
-        raised_at(0, 0, 7, 7, 7, 8, 8, 9, 9, 10, 10, 10, 10, 10, long=False),
-        *(raised_at(*[level] * 11) for level in range(HIGHEST_LEVEL + 1)),
+        raised_at(0, 0, 7, 8, 9, 10, 10, 10, 11, 11, 11, 11, 11, 11, long=False),
+        *(raised_at(*[level] * 13) for level in range(HIGHEST_LEVEL + 1)),
     ],
 )
 async def test_agents_take_turns(

@@ -15,8 +15,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 
 ROOT = Path(__file__).resolve().parents[2]
 # The releases, and the highest feature level that each of them supports.
-OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7, "1a8ec2bd": 8, "7790d73a": 9}
-RELEASES = dict(zip(("0.1.0", "0.2.0", "0.3.0", "0.4.0"), OLD_COMMITS, strict=True))
+OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7, "1a8ec2bd": 8, "7790d73a": 9, "c3f079b5": 10}
+RELEASES = dict(zip(("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"), OLD_COMMITS, strict=True))
 SCENARIOS = "tests/scenario/core"
 
 

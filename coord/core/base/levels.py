@@ -109,8 +109,9 @@ new level. The level never goes down.
               a child workflow records that its input lacks such a result;
               an erasure aborts retried handlers, and does not wait for an emptied journal;
               a purge releases child workflows in the order of their nodes
+    level 11  no rules yet
 
-Levels up to 9 are released, so their rules must not change.
+Levels up to 10 are released, so their rules must not change.
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
@@ -120,7 +121,7 @@ from __future__ import annotations
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 10
+HIGHEST_LEVEL: Final = 11
 """The highest level that this build supports."""
 
 EXACT_RESTORE_LEVEL: Final = 10
