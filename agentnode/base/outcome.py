@@ -90,12 +90,8 @@ Outcome = Done | Failed | Stopped | Unhandled | Suspended | Restarted
 
 
 class HeldBackError(ValueError):
-    """A declaration cannot start without orphaning stored data. If it `is_temporary`, the hold ends
-    by itself once the former code has stopped. A task that raises this waits in its queue."""
-
-    def __init__(self, message: str, *, is_temporary: bool = False) -> None:
-        super().__init__(message)
-        self.is_temporary = is_temporary
+    """A declaration cannot start without orphaning stored data, or taking that of another one. A
+    task that raises this waits in its queue."""
 
 
 _HELD_BACK_MS = 5_000

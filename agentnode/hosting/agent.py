@@ -278,8 +278,9 @@ class Agent(_RegistryHolder):
 
         `subscription` names the position in the topic, and defaults to the task's name, followed by
         `@QUEUE` outside the default queue. A new subscription starts at the oldest retained
-        message, or with `from_end` at the next one. A function that is renamed with `aliases`, or
-        moved to another queue, keeps its subscription. The other options are those of `task`.
+        message, or with `from_end` at the next one. A function that is renamed with `aliases` keeps
+        its subscription. To move it to another queue, pass the old name as `subscription`. The
+        other options are those of `task`.
         """
         check_subscription(topic, subscription, ordered, options)
         task = self.task(
@@ -348,8 +349,9 @@ class Agent(_RegistryHolder):
         the other options, see `client.schedules.put`. Raises ValueError for a bad expression.
 
         Each worker stores the schedule when it starts, which neither resets nor resumes it. A task
-        that is renamed with `aliases`, or moved to another queue, keeps its schedule and its name.
-        Removing the decorator does not delete the schedule: use `coord schedule delete`.
+        that is renamed with `aliases` keeps its schedule and its name. To move it to another queue,
+        pass that `name`. Removing the decorator does not delete the schedule: use
+        `coord schedule delete`.
         """
         arguments = (args, kwargs or {})
         return ScheduleDeclaration(

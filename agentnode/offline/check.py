@@ -118,13 +118,12 @@ class Check:
         return self.report
 
     async def _check_owners(self) -> bool:
-        """Return whether a declaration may be moving to another queue. A hold that ends when the
-        old workers have stopped is part of a normal move."""
-        held, left, former_queues = await self.registry._owners.preview(self.client)
-        for one in held:
-            (self.report.warnings if one.is_temporary else self.report.held_back).append(str(one))
-        if not self.report.held_back:
+        """Return whether a declaration may be moving to another queue."""
+        held, left, possible_moves, former_queues = await self.registry._owners.preview(self.client)
+        self.report.held_back += map(str, held)
+        if not held:
             self.report.warnings += [f"{one.message}. {one.advice}" for one in left]
+            self.report.warnings += possible_moves
         for queue in sorted(former_queues.difference(self.queues)):
             if task_id := await self._first_run_in(queue):
                 self.report.warnings.append(
@@ -132,7 +131,7 @@ class Check:
                     f" not move. Check them with `--queues {shlex.quote(queue)}`, and keep a worker"
                     " on that queue until they have finished"
                 )
-        return bool(held or former_queues)
+        return bool(held or possible_moves or former_queues)
 
     async def _first_run_in(self, queue: str) -> str:
         """Mailbox agents do not count, because they move by themselves."""

@@ -48,13 +48,16 @@ class Declared:
         names = self.kind.word, self.scope, name, self.function, self.queue
         return Owner(*names, *marks, is_explicit=bool(self.explicit))
 
-    def resembles(self, former: Owner, tasks: Collection[str], queues: Collection[str]) -> bool:
-        """Return whether a recorded owner is from an earlier deploy of this application. That takes
-        two of three: the same queue, the same module, and the same code or other tasks."""
+    def resembles(self, former: Owner, tasks: Collection[str]) -> bool:
+        """Return whether a recorded owner in one of this application's queues is from an earlier
+        deploy of it: it has the same module, the same code, or the same other tasks."""
         module, body = self._marks
-        has_code = former.body == body or _has_siblings(former, tasks)
-        has_module = former.module == module and (has_code or not _is_foreign(former, tasks))
-        return (former.queue in queues) + has_module + has_code >= 2
+        has_module = former.module == module and not _is_foreign(former, tasks)
+        return has_module or former.body == body or _has_siblings(former, tasks)
+
+    def has_code_of(self, other: Owner) -> bool:
+        """Return whether a recorded owner has the same module and code."""
+        return (other.module, other.body) == self._marks
 
     @cached_property
     def _marks(self) -> tuple[str, str]:

@@ -21,7 +21,6 @@ from coord.client.owned.unowned import Unowned, unowned_text
 from coord.common import clock
 
 _RECHECK_S: Final = 2.0
-_MAX_MOVE_S: Final = 30 * 60.0  # how long the workers of both queues may run side by side
 _PARTIAL: Final = {one.word for one in KINDS if one.is_partial}
 
 _in_process: WeakSet[Owners] = WeakSet()
@@ -40,11 +39,13 @@ class Task(Protocol):
 
 
 class Preview(NamedTuple):
-    """What a deploy would do: the declarations that it holds back, the data that it leaves, and
-    the queues that its declarations have moved from."""
+    """What a deploy would do: the declarations that it holds back, the data that it leaves, the
+    warnings about declarations that may have moved without their data, and the queues that
+    declarations have moved from."""
 
     held: list[HeldBackError]
     left: list[Unowned]
+    possible_moves: list[str]
     former_queues: set[str]
 
 
@@ -53,13 +54,6 @@ class _Known:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     outcomes: dict[Declared, Outcome] = field(default_factory=dict)
     recheck_s: float = 0.0
-    overlaps_since_s: dict[Owner, float] = field(default_factory=dict)
-
-    def lasting(self, overlaps: Iterable[Owner]) -> list[Owner]:
-        """Note the current overlaps, and return those that have lasted too long for a move."""
-        now_s, earlier = clock.now_s(), self.overlaps_since_s
-        self.overlaps_since_s = since = {one: earlier.get(one, now_s) for one in overlaps}
-        return sorted(one for one in since if now_s - since[one] >= _MAX_MOVE_S)
 
 
 class Owners:
@@ -94,19 +88,14 @@ class Owners:
                     await self._update(client, known, one, is_preview=is_preview)
         outcome = known.outcomes[one]
         if isinstance(outcome, HeldBackError):
-            raise HeldBackError(str(outcome), is_temporary=outcome.is_temporary)
+            raise HeldBackError(str(outcome))
         return outcome
 
     async def claim(self, client: Client) -> None:
-        """Decide and record the names, as a starting worker does. During a move, wait and look
-        again, because a chat would only do so for its next message. Raises CoordError."""
+        """Decide and record the names, as a starting worker does. Raises CoordError."""
         known = self._known.setdefault(client, _Known())
         async with known.lock:
             if not known.outcomes:
-                await self._update(client, known, None, is_preview=False)
-        while known.overlaps_since_s:
-            await asyncio.sleep(_MAX_MOVE_S + _RECHECK_S)
-            async with known.lock:
                 await self._update(client, known, None, is_preview=False)
 
     async def preview(self, client: Client) -> Preview:
@@ -120,7 +109,8 @@ class Owners:
                 kind = next(one for one in KINDS if one.word == owner.kind)
                 if owner.name in (await decision.cluster.stored(kind, owner.scope, ()) or ()):
                     left.append(unowned_text(kind, owner))
-        return Preview(held, left, _former_queues(decision))
+        moves = [_move_warning(*pair) for pair in decision.possible_moves.items()]
+        return Preview(held, left, moves, _former_queues(decision))
 
     async def _update(
         self, client: Client, known: _Known, asked: Declared | None, *, is_preview: bool
@@ -132,7 +122,7 @@ class Owners:
             outcomes = await decision.make()
             if is_preview or record is None:
                 break
-            owners = [*self._entries(record.owners, decision), *known.lasting(decision.overlaps)]
+            owners = self._entries(record.owners, decision)
             if await self._record(client, record, _with_holds(owners, outcomes)):
                 break
         for one, outcome in outcomes.items():
@@ -140,7 +130,7 @@ class Owners:
             if not isinstance(earlier, str):  # a name that is in use never changes
                 known.outcomes[one] = outcome
                 if not is_preview and str(outcome) != str(earlier):
-                    _log(one, outcome)
+                    _log(one, outcome, decision.possible_moves.get(one))
         known.recheck_s = clock.now_s() + _RECHECK_S
 
     async def _record(self, client: Client, record: Record, owners: list[Owner]) -> bool:
@@ -242,8 +232,7 @@ def _former_queues(decision: Decision) -> set[str]:
         former.queue
         for one, outcome in decision.outcomes.items()
         for former in decision.cluster.recorded(one.kind, one.scope)
-        if former.function in one.names
-        if (former.name == outcome if isinstance(outcome, str) else outcome.is_temporary)
+        if former.function in one.names and former.name == outcome
     }
     return queues.difference(decision.program.queues)
 
@@ -256,9 +245,20 @@ def _held_functions(outcomes: Mapping[Declared, Outcome]) -> set[tuple[str, ...]
     }
 
 
-def _log(one: Declared, outcome: Outcome) -> None:
+def _move_warning(one: Declared, other: Owner) -> str:
+    return (
+        f"the {one.kind.word} of {one.function!r} in queue {one.queue!r} does not use"
+        f" {one.kind.describe(one.scope, other.name)}, which belongs to queue {other.queue!r}. That"
+        f" is right for a second deployment. If the function has moved, pass"
+        f" {one.kind.option}={other.name!r}, or it will {one.kind.harm}"
+    )
+
+
+def _log(one: Declared, outcome: Outcome, moved_from: Owner | None) -> None:
     if isinstance(outcome, HeldBackError):
         log.error("a declaration is held back", why=str(outcome))
+    elif moved_from is not None:
+        log.warning("a declaration starts without data", why=_move_warning(one, moved_from))
     elif outcome != one.default:
         data = one.kind.describe(one.scope, outcome)
         log.info("a renamed or moved function keeps its data", function=one.function, data=data)

@@ -1,7 +1,8 @@
 """Decides which stored data each declaration of a program uses, or why it is held back.
 
-Data never moves. A renamed or moved function takes over its predecessor's data under the old name,
-so old and new code agree during a rolling deploy and after a rollback."""
+Data never moves. A renamed function uses its predecessor's data under the old name, so old and new
+code agree during a rolling deploy and after a rollback. A function in another queue gets that data
+only by naming it, because a move cannot be told from a second deployment of the same code."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from agentnode.base.outcome import HeldBackError
 from agentnode.ownership.declared import Declared
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import SCHEDULE
-from coord.client.owned.records import Owner, overlap_of
+from coord.client.owned.records import Owner
 
 Outcome = str | HeldBackError
 """The name of a declaration's data, or the reason why it has none yet."""
@@ -40,7 +41,8 @@ class Decision:
     program: Program
     cluster: Cluster
     outcomes: dict[Declared, Outcome] = field(default_factory=dict)
-    overlaps: set[Owner] = field(default_factory=set)  # the moves that wait for former workers
+    # For a declaration that starts without data: the owner that it may have moved from.
+    possible_moves: dict[Declared, Owner] = field(default_factory=dict)
     _users: dict[tuple[str, str, str], Declared] = field(default_factory=dict)
 
     async def make(self) -> dict[Declared, Outcome]:
@@ -56,7 +58,11 @@ class Decision:
                 self.outcomes[one] = error
         for one in new:
             try:
-                await (self._check_not_twice(one) if one.explicit else self._check_no_orphan(one))
+                if one.explicit:
+                    await self._check_not_twice(one)
+                else:
+                    await self._check_other_queues(one)
+                    await self._check_no_orphan(one)
                 self._assign(one, one.default)
             except HeldBackError as error:
                 self.outcomes[one] = error
@@ -109,19 +115,18 @@ class Decision:
         """Return the name of the data that is this declaration's own or its predecessor's."""
         own = self._own_entry(one)
         if own is not None and not own.is_dropped:
-            return await self._take(one, self._latest(one, own.name) or own)
+            return _take(one, self._latest(one, own.name) or own)
         stored = await self._stored(one)
         if own is not None and own.name in stored:
-            return await self._take(one, stored[own.name])
+            return _take(one, stored[own.name])
         if (found := stored.get(one.default)) is not None:
-            if found.queue in ("", one.queue) or one.kind is not SCHEDULE:
-                return await self._take(one, found)
-            return await self._moved(one, [found]) or self._refuse_namesake(one, found)
-        return await self._renamed(one, stored) or await self._moved(
-            one, self._namesakes(one, stored)
-        )
+            if one.kind is SCHEDULE and found.queue not in ("", one.queue):
+                raise _namesake_error(one, found)
+            return _take(one, found)
+        former = self._renamed(one, stored)
+        return _take(one, former) if former else ""
 
-    async def _renamed(self, one: Declared, stored: Mapping[str, Owner]) -> str:
+    def _renamed(self, one: Declared, stored: Mapping[str, Owner]) -> Owner | None:
         """Return the data of an alias, or that which the function has used under an explicit name.
         A recorded alias counts even without data, because its old workers may still store some."""
         former = [
@@ -140,86 +145,29 @@ class Decision:
                 f" Choose one with {one.kind.option}=..."
             )
         if not former:
-            return ""
+            return None
         name = (existing or former)[-1]
-        return await self._take(one, stored.get(name) or self._latest(one, name))
+        return stored.get(name) or self._latest(one, name)
 
-    def _namesakes(self, one: Declared, stored: Mapping[str, Owner]) -> list[Owner]:
-        return [
-            at
-            for at in stored.values()
-            if at.function in one.names and at.queue != one.queue and not self.is_used(at)
-        ]
-
-    async def _moved(self, one: Declared, namesakes: Sequence[Owner]) -> str:
-        """Return the data of the same function in another queue, unless that is another
-        application's."""
-        possible = [at for at in namesakes if await self._may_precede(one, at)]
-        if not one.kind.is_shared and len({at.queue for at in possible}) > 1:
-            return ""  # the program is evidently deployed once for each queue
-        recorded = [at for at in possible if at.module and at.function in one.names]
-        if len(possible) == len(recorded) == 1:
-            await self._check_has_left(one, recorded[0])
-            return recorded[0].name
-        if doubts := possible or [
-            at for at in namesakes if one.kind.is_shared and not at.is_explicit
-        ]:
-            return self._refuse_namesake(one, doubts[0])
-        return ""
+    async def _check_other_queues(self, one: Declared) -> None:
+        """A declaration without data may have moved from another queue. Hold it back if its kind
+        needs explicit names for that, and otherwise only note the possibility."""
+        for other in (await self._stored(one)).values():
+            if other.queue == one.queue or self.is_used(other):
+                continue
+            is_namesake, is_same_code = other.function in one.names, one.has_code_of(other)
+            if one.kind.is_shared and is_namesake and (is_same_code or not other.is_explicit):
+                raise _namesake_error(one, other)
+            if (is_namesake or is_same_code) and not self.program.is_in_process(other):
+                self.possible_moves.setdefault(one, other)
 
     async def _may_precede(self, one: Declared, former: Owner) -> bool:
         program = self.program
-        if former.module and not one.resembles(former, program.tasks, program.queues):
+        if former.module and not one.resembles(former, program.tasks):
             return False
         if program.is_in_process(former) and await self.cluster.has_workers(former):
             program.neighbors.add((former.function, former.queue))
         return (former.function, former.queue) not in program.neighbors
-
-    def _refuse_namesake(self, one: Declared, other: Owner) -> str:
-        raise HeldBackError(
-            f"{_held(one)}: {one.kind.describe(one.scope, other.name)} already starts a task on"
-            f" queue {other.queue!r}. {_choice(one, other)}"
-        )
-
-    async def _take(self, one: Declared, latest: Owner | None) -> str:
-        """A function that was moved away may return, as in a rollback."""
-        assert latest is not None
-        if latest.module and latest.queue != one.queue and not latest.is_explicit:
-            await self._check_has_left(one, latest)
-        return latest.name
-
-    async def _check_has_left(self, one: Declared, former: Owner) -> None:
-        """While it has workers, the former queue may be a second deployment of the same code."""
-        data = one.kind.describe(one.scope, former.name)
-        overlap = overlap_of(former, one.function, one.queue)
-        if self.cluster.has_recorded(overlap):
-            raise HeldBackError(
-                f"{_held(one)}: it has run alongside {former.function!r} in queue {former.queue!r}"
-                f" for too long to be a move, so it does not take over {data}."
-                f" {_choice(one, former)}"
-            )
-        if await self.cluster.has_workers(former) and not await self._is_draining(one, former):
-            self.overlaps.add(overlap)
-            raise HeldBackError(
-                f"{_held(one)} until the workers of {former.function!r} in queue {former.queue!r}"
-                f" have stopped, and then takes over {data}. {_choice(one, former)}",
-                is_temporary=True,
-            )
-        if one.kind.is_ordered and (task_id := await self.cluster.unfinished_task(former)):
-            raise HeldBackError(
-                f"{_held(one)}: its tasks could overtake {task_id}, which is unfinished in queue"
-                f" {former.queue!r}. Add that queue to --queues until such tasks have finished,"
-                f" or cancel them. To take over {data} regardless, pass"
-                f" {one.kind.option}={former.name!r}",
-                is_temporary=True,
-            )
-
-    async def _is_draining(self, one: Declared, former: Owner) -> bool:
-        """Return whether the former queue only has workers that finish its tasks, as with
-        `--queues NEW,OLD`."""
-        if former.queue in self.program.queues:
-            return False  # there, only old code declares the function
-        return await self.cluster.all_workers_serve(former.queue, one.queue)
 
     async def _check_no_orphan(self, one: Declared) -> None:
         """A declaration without data may be the new name of one that has disappeared."""
@@ -243,13 +191,11 @@ class Decision:
         is_still_task = former.function in program.tasks
         if not former.function or (one.kind.is_partial and is_still_task):
             return False
-        if not former.module:
-            if former.queue not in program.queues:
-                return False
-            if one.kind is SCHEDULE:  # it may have been stored by hand, for any application
-                return not is_still_task and not await self.cluster.has_workers(former)
-        elif is_still_task and former.queue not in program.queues:
-            return False  # it has moved, or belongs to another deployment of this code
+        if former.queue not in program.queues:
+            return False
+        if not former.module and one.kind is SCHEDULE:
+            # It may have been stored by hand, for any application.
+            return not is_still_task and not await self.cluster.has_workers(former)
         return await self._may_precede(one, former)
 
     async def _check_not_twice(self, one: Declared) -> None:
@@ -278,10 +224,28 @@ def _held(one: Declared) -> str:
     return f"the {one.kind.word} of {one.function!r} is held back"
 
 
-def _choice(one: Declared, other: Owner) -> str:
+def _take(one: Declared, latest: Owner) -> str:
+    """Return the name of the data, unless another queue uses it without naming it. Only workers of
+    0.5.0 have recorded such moves. Sharing the data could expose one deployment's to another."""
+    if (
+        latest.module
+        and latest.queue != one.queue
+        and not (latest.is_explicit or latest.is_dropped)
+    ):
+        raise HeldBackError(
+            f"{_held(one)}: {latest.function!r} in queue {latest.queue!r} has taken over"
+            f" {one.kind.describe(one.scope, latest.name)}. To get it back, pass"
+            f" {one.kind.option}={latest.name!r}. If queue {latest.queue!r} remains in use, first"
+            f" pass another {one.kind.option}=... there"
+        )
+    return latest.name
+
+
+def _namesake_error(one: Declared, other: Owner) -> HeldBackError:
     option = one.kind.option
     fresh = f"{option}={one.default!r}" if one.default != other.name else f"another {option}=..."
-    return (
-        f"If the function has moved, pass {option}={other.name!r}. If this is another application,"
-        f" pass {fresh}"
+    return HeldBackError(
+        f"{_held(one)}: {one.kind.describe(one.scope, other.name)} already starts a task on queue"
+        f" {other.queue!r}. If the function has moved, pass {option}={other.name!r}. If this is"
+        f" another application or deployment, pass {fresh}"
     )

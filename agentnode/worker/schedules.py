@@ -14,7 +14,6 @@ from agentnode.handler.registry import PutSchedule
 from coord.client import Client, PermissionDeniedError
 
 _RETRY_S: Final = 0.5
-_MOVING_S: Final = 2.0
 _REFUSED_S: Final = 60.0  # an operator may raise the feature level, free space or create a limit
 
 log = get_logger("agentnode.schedules")
@@ -36,8 +35,8 @@ async def _store(client: Client, name: str, put: PutSchedule) -> None:
             if not is_worth_repeating(error):
                 log.error("schedule was not stored yet", schedule=name, error=str(error))  # noqa: TRY400
             await asyncio.sleep(_RETRY_S if is_worth_repeating(error) else _REFUSED_S)
-        except HeldBackError as held:  # the reason is logged, and an operator may remove it
-            await asyncio.sleep(_MOVING_S if held.is_temporary else _REFUSED_S)
+        except HeldBackError:  # the reason is logged, and an operator may remove it
+            await asyncio.sleep(_REFUSED_S)
         except Exception:  # the function of its workflow has failed
             log.exception("schedule was not stored", schedule=name)
             return

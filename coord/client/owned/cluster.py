@@ -3,21 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Final
 
-from coord.client import (
-    Client,
-    CoordError,
-    NotFoundError,
-    PermissionDeniedError,
-    TaskState,
-    TaskType,
-)
+from coord.client import Client, CoordError, PermissionDeniedError, TaskType
 from coord.client.owned.kinds import Kind
 from coord.client.owned.records import OLD_CLUSTER, Owner
-
-_UNFINISHED: Final = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED, TaskState.SUSPENDED)
-_MAX_TASKS: Final = 5_000
 
 
 class Cluster:
@@ -35,10 +24,6 @@ class Cluster:
     def recorded(self, kind: Kind, scope: str) -> Sequence[Owner]:
         """Return the recorded owners, oldest first."""
         return self._recorded.get((kind.word, scope), ())
-
-    def has_recorded(self, entry: Owner) -> bool:
-        """Return whether the record has this entry."""
-        return entry in self._recorded.get((entry.kind, entry.scope), ())
 
     async def stored(
         self, kind: Kind, scope: str, names: Collection[str]
@@ -70,25 +55,6 @@ class Cluster:
         """Return whether workers may be running an owner's function."""
         types = await self.types(owner.queue)
         return types is None or any(one.workers for one in types if one.name == owner.function)
-
-    async def all_workers_serve(self, former: str, queue: str) -> bool:
-        """Return whether every worker of the queue `former` also serves `queue`."""
-        try:
-            workers = [one for one in await self._client.workers.list() if former in one.queues]
-        except CoordError as error:
-            _raise_unless_unknowable(error)
-            return False
-        return bool(workers) and all(queue in one.queues for one in workers)
-
-    async def unfinished_task(self, owner: Owner) -> str:
-        """Return the ID of an unfinished task of an owner's function, or ""."""
-        try:
-            tasks = await self._client.tasks.list(
-                owner.queue, _UNFINISHED, _MAX_TASKS, omit_payload=True, omit_large=True
-            )
-        except (NotFoundError, PermissionDeniedError):
-            return ""
-        return next((one.task_id for one in tasks if one.spec.type == owner.function), "")
 
 
 def _raise_unless_unknowable(error: CoordError) -> None:

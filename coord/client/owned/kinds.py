@@ -24,7 +24,6 @@ class Kind:
     harm: str  # what a declaration does if it starts without its predecessor's data
     is_shared = False  # functions of the same name in two queues need explicit names
     is_partial = False  # a process may declare only some of its application's
-    is_ordered = False  # tasks in a new queue must not overtake those in the former one
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
         """Return the name of a function's data, unless it has taken over another's."""
@@ -49,7 +48,7 @@ class Kind:
 
 class _Subscriptions(Kind):
     word, option, harm = "subscription", "subscription", "handle old messages again"
-    is_shared = is_ordered = True
+    is_shared = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
         return function if queue == "default" else f"{function}@{queue}"
@@ -111,7 +110,6 @@ class _Schedules(Kind):
 
 class _Chats(Kind):
     word, option, harm = "chat", "conversations", "forget its conversations"
-    is_ordered = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
         return f"{queue}/{function}"

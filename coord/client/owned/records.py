@@ -35,12 +35,6 @@ class Owner(NamedTuple):
     is_dropped: bool = False  # the application's latest code no longer declares it
 
 
-def overlap_of(owner: Owner, function: str, queue: str) -> Owner:
-    """Return the entry which says that a function in another queue is a second deployment of an
-    owner, and not its successor."""
-    return Owner("overlap", owner.queue, owner.function, function, queue)
-
-
 def hold_of(kind: str, scope: str, function: str, queue: str, reason: str) -> Owner:
     """Return the entry which says why a declaration is held back. The reason is its `name`."""
     return Owner(HOLD, f"{kind}:{scope}", reason, function, queue)

@@ -53,7 +53,8 @@ def chat_task(
     its last message, by default never. The other options are those of `Agent.task`.
 
     Conversations are stored in the topics `chat/NAME/ID`. `conversations` sets NAME, which defaults
-    to QUEUE/TASK. A task that is renamed with `aliases`, or moved to another queue, keeps them.
+    to QUEUE/TASK. A task that is renamed with `aliases` keeps them. To move it to another queue,
+    pass the old NAME.
     """
     if not isinstance(agent, Agent):
         raise TypeError("write the decorator with an agentnode.Agent: @chat_task(agent)")

@@ -1,5 +1,6 @@
-"""A rename or a move loses no subscription, schedule, conversation or receipt. Every test runs for
-each kind of stored data, and judges it by a ledger outside the product."""
+"""A rename or a move loses no subscription, schedule, conversation or receipt, and a second
+deployment takes none. Every test runs for each kind of stored data, and judges it by a ledger
+outside the product."""
 
 import asyncio
 import textwrap
@@ -177,20 +178,19 @@ async def test_old_and_new_workers_share_the_data_during_a_rolling_rename(app):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rename", [{}, {"function": "charge", "aliases": ["bill"]}])
-async def test_a_move_takes_the_data_along(app, rename):
+async def test_a_move_with_the_name_that_check_prints_takes_the_data_along(app, rename):
     report = await checked(app.client, app.build(queue="billing", **rename))
-    assert report.is_safe
-    assert any("have stopped, and then takes over" in one for one in report.warnings)
-    await app.deploy(queue="billing", **rename)
+    message = "".join(report.warnings if isinstance(app, Chat | Webhook) else report.held_back)
+    assert f"If the function has moved, pass {app.option}={app.stored!r}" in message
+    await app.deploy(queue="billing", **rename, **{app.option: app.stored})
     app.check()
-    await app.deploy()
+    await app.deploy()  # a rollback
     app.check()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_names", [False, True])
-async def test_check_warns_of_the_runs_that_a_move_leaves_behind(app, has_names):
-    new = app.build(queue="billing", **{app.option: app.stored} if has_names else {})
+async def test_check_warns_of_the_runs_that_a_move_leaves_behind(app):
+    new = app.build(queue="billing", **{app.option: app.stored})
     await app.client.tasks.submit("shop", type="of_another_application")
     left = await app.client.tasks.submit("shop", type="app_ping", delay_ms=60_000)
     advice = f"such as {left.task_id}, which do not move. Check them with `--queues shop`"
@@ -213,45 +213,50 @@ async def test_a_move_with_the_old_names_serves_both_queues(app):
 
 
 @pytest.mark.slow
-async def test_a_rolling_move_waits_for_the_old_workers(app, logged):
-    await app.start(app.build(queue="billing"))
-    assert "until the workers of 'bill' in queue 'shop' have stopped" in logged()
-    await app.workers.stop()
-    await app.cluster.advance(30)
-    await app.use()
-    app.check()
+@pytest.mark.parametrize("is_first_running", [True, False])
+async def test_the_same_code_on_a_second_queue_never_gets_the_data(app, logged, is_first_running):
+    if not is_first_running:
+        await app.workers.stop()
+    second = type(app)(app.cluster)
+    await second.deploy(queue="staging")
+    assert f"If the function has moved, pass {app.option}={app.stored!r}" in logged()
+    assert second.ledger == ([1] if isinstance(app, Chat | Webhook) else [])
+    await app.deploy()
+    if isinstance(app, Subscriber):
+        assert app.ledger == [1, 1, 2]  # both have published to the same topic
+    elif isinstance(app, Schedule):
+        assert app.ledger[-1] == 3
+    else:
+        app.check()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", [Subscriber, Schedule, Chat])
-async def test_a_second_deployment_takes_nothing_while_the_first_restarts(cluster, kind, logged):
-    production, staging = kind(cluster), kind(cluster)
-    await production.deploy()
-    waiting = await staging.start(staging.build(queue="staging"))
-    await cluster.advance(31 * 60)
-    await asyncio.gather(production.workers.stop(), waiting.stop())
-    await staging.start(staging.build(queue="staging"))
-    await staging.use()
-    await production.deploy()
-    assert (staging.ledger, len(production.ledger) > 1) == ([], True)
-    assert "for too long to be a move" in logged()
-    (found,) = await unowned_data(cluster.client)
-    assert "too long to be a move" in found.message
-    await production.workers.stop()
-    await staging.deploy(queue="staging", **{staging.option: staging.stored})  # it was a move
-    assert staging.ledger
+async def test_deployments_may_name_their_functions_after_their_queues(app, logged):
+    second = type(app)(app.cluster)
+    await second.deploy("bill_staging", "staging")
+    assert second.ledger
+    assert "held back" not in logged()
+    assert f"If the function has moved, pass {app.option}={app.stored!r}" in logged()
 
 
-@pytest.mark.parametrize("kind", [Subscriber, Chat])
-async def test_a_move_does_not_overtake_the_former_queue(cluster, kind, logged):
-    app = kind(cluster)
-    await app.deploy()
+async def record_an_unnamed_move(app, queue):
+    """Write the entry with which a worker of 0.5.0 took over the data of another queue."""
     await app.workers.stop()
-    left = await cluster.client.tasks.submit("shop", b'["ann", "hi"]', type="bill")
+    record = await records.read_record(app.client)
+    (first,) = record.owners
+    await records.write_record(
+        app.client, record._replace(owners=[first, first._replace(queue=queue)])
+    )
+
+
+@pytest.mark.slow
+async def test_a_recorded_move_stays_and_a_move_back_needs_the_name(app):
+    await record_an_unnamed_move(app, "billing")
     await app.deploy(queue="billing")
-    assert (app.ledger, f"could overtake {left.task_id}" in logged()) == ([1], True)
-    await cluster.client.tasks.cancel(left.task_id)
-    await cluster.advance(60)
+    app.check()
+    (held,) = (await checked(app.client, app.build())).held_back
+    assert f"To get it back, pass {app.option}={app.stored!r}" in held
+    await app.deploy(**{app.option: app.stored})
     app.check()
 
 
@@ -263,7 +268,6 @@ async def test_a_move_does_not_overtake_the_former_queue(cluster, kind, logged):
         ({}, False),
         ({"body": "print()"}, True),
         ({"module": "billing"}, True),
-        ({"queue": "billing"}, True),
     ],
 )
 async def test_a_rename_without_an_alias_is_held_back(app, logged, edit, is_recorded):
@@ -278,16 +282,12 @@ async def test_a_rename_without_an_alias_is_held_back(app, logged, edit, is_reco
     assert app.ledger == [1]
     assert "pass aliases=['bill']" in logged()
     assert getattr(app, "status", 503) == 503
-    queue, module = edit.get("queue", "shop"), edit.get("module", "app")
-    ping = await app.client.tasks.submit(queue, type=f"{module}_ping")
+    ping = await app.client.tasks.submit("shop", type=f"{edit.get('module', 'app')}_ping")
     assert (await app.client.tasks.wait([ping.task_id]))[0].state is TaskState.COMPLETED
     assert not await app.client.tasks.list(states=[TaskState.DEAD])
 
     await app.deploy("charge", aliases=["bill"], **edit)
-    if isinstance(app, Schedule) and queue != "shop":
-        assert app.ledger == [1, 3]  # the second run waits in the former queue
-    else:
-        app.check()
+    app.check()
 
 
 async def test_a_rename_is_held_back_while_the_old_workers_still_run(app, logged):
@@ -353,16 +353,13 @@ async def test_a_namesake_in_another_application_never_gets_the_data(app):
 
 @pytest.mark.parametrize("kind", [Chat, Webhook])
 async def test_one_program_serves_several_queues(cluster, kind):
-    """The second deployment cannot be told from a move, unless it shares a process."""
-    first, second, third, fourth = (kind(cluster) for _ in range(4))
-    await first.deploy(queue="a")
-    owners._in_process.add(first.agent.registry._owners)
-    await second.deploy(queue="b")
-    owners._in_process.discard(first.agent.registry._owners)
-    await third.deploy(queue="c")
-    await first.workers.stop()
-    await fourth.deploy(queue="d")
-    assert [one.ledger for one in (first, second, third, fourth)] == [[1]] * 4
+    deployments = {queue: kind(cluster) for queue in "abc"}
+    for queue, one in deployments.items():
+        await one.deploy(queue=queue)
+    for one in deployments.values():
+        await one.use()
+        one.check()
+    assert await unowned_data(cluster.client) == []
 
 
 async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
@@ -473,16 +470,6 @@ async def test_a_worker_that_cannot_write_the_record_still_runs(cluster, monkeyp
     assert "could not record" in logged()
 
 
-@pytest.mark.slow
-async def test_a_worker_for_both_queues_does_not_hold_itself_back(app):
-    await app.workers.stop()
-    app.agent = app.build(queue="billing")
-    app.cluster.work(app.agent, queues=["billing", "shop"])
-    await app.cluster.advance(1)
-    await app.use()
-    app.check()
-
-
 async def test_two_services_may_share_a_queue_and_the_name_of_their_module(app):
     other = app.build("notify", body="print()", sibling="mail")
     report = await checked(app.client, other)
@@ -494,16 +481,18 @@ async def test_doctor_shows_a_hold_while_its_workers_run(app):
     async def holds():
         return [one for one in await unowned_data(app.client) if "is held back" in one.message]
 
-    moved = await app.start(app.build(queue="billing"))
+    await app.workers.stop()
+    renamed = await app.start(app.build("charge"))
     (found,) = await holds()
-    assert f"pass {app.option}={app.stored!r}" in found.advice
-    await moved.stop()
+    assert "pass aliases=['bill']" in found.advice
+    await renamed.stop()
     assert await holds() == []
-    await app.deploy(queue="billing")
+    await app.deploy("charge", aliases=["bill"])
     assert await holds() == []
 
 
 async def test_check_fails_for_a_missing_queue_unless_a_declaration_moves_there(app):
-    assert (await checked(app.client, app.build(queue="billing"))).is_safe
+    moved = app.build(queue="billing", **{app.option: app.stored})
+    assert (await checked(app.client, moved)).is_safe
     with pytest.raises(NotFoundError, match="queue 'shpo' does not exist"):
         await checked(app.client, app.build("notify", "shpo", "mailer", "print()"))
