@@ -113,6 +113,7 @@ class Handler:
     state_keys: StateKeys | None = None
     middleware: tuple[Callable[..., Any], ...] = ()
     record_inputs: bool | Redact = False
+    strict: bool = False  # its new runs follow the strict replay rules
 
     @property
     def parameters(self) -> int:
@@ -222,6 +223,7 @@ class Registry:
         self._middleware: tuple[Callable[..., Any], ...] = ()  # see `Agent`
         self._record_inputs: bool | Redact = False  # likewise
         self._events_topic = ""  # likewise
+        self._strict = False  # likewise
         # The agent's workflows by name, each with a function that discards its cached graph.
         self._workflows: dict[str, Callable[[], None]] = {}
         self._declarations = Declarations()
@@ -288,6 +290,8 @@ class Registry:
                 )
         if self._record_inputs:
             handler = replace(handler, record_inputs=self._record_inputs)
+        if self._strict:
+            handler = replace(handler, strict=True)
         if self._parks:
             handler = replace(handler, source=source_mark(handler.function, self.version))
         if handler.name in self._handlers:

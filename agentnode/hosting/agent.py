@@ -45,7 +45,7 @@ _EXPECTED = (CoordError, ClusterUnreachableError, WorkerRefusedError, StoreError
 class Agent(_RegistryHolder):
     """An application's tasks and workflows. Declare tasks with the `@agent.task(...)` decorator:
 
-        agent = Agent()
+        agent = Agent(strict=True)
 
         @agent.task(queue="mail", retry=Retry(5))
         async def send(ctx: Context, address: str, text: str) -> str: ...
@@ -57,8 +57,9 @@ class Agent(_RegistryHolder):
     agent's tasks. With a `version`, each run stays on workers of the version that started it; see
     docs/guides/deploying.md.
 
-    A run is parked if new code changes a step that the outside world may have acted on. With
-    `on_change="rerun"`, such a step runs again instead.
+    With `strict`, a replay must make exactly the calls that its run has recorded, or the run is
+    parked. Use it for all new applications. Without it, a run is parked if new code changes a step
+    that the outside world may have acted on; with `on_change="rerun"`, that step runs again.
 
     `middleware` lists generator functions that run around submits, attempts, steps and effects,
     outermost first; see docs/guides/middleware.md.
@@ -80,13 +81,27 @@ class Agent(_RegistryHolder):
         middleware: Iterable[Middleware] = (),
         record_inputs: bool | Callable[[str, dict[str, Any]], dict[str, Any] | None] = False,
         events_topic: str = "",
+        strict: bool = False,
     ) -> None:
+        if not isinstance(strict, bool):
+            raise TypeError(f"strict must be True or False, not {strict!r}")
+        if strict and on_change == "rerun":
+            raise ValueError(
+                'on_change="rerun" conflicts with strict=True, under which a changed run is parked.'
+                " Remove on_change, and rerun single runs with `coord task resolve --rerun`"
+            )
         self.registry = Registry(version=version, on_change=on_change)
+        self.registry._strict = strict
         self.registry._middleware = checked_middleware(middleware)
         self.registry._record_inputs = checked_setting(record_inputs)
         self.registry._events_topic = checked_topic(events_topic)
         self._queue = queue
         self._connections = Connections()
+
+    @property
+    def strict(self) -> bool:
+        """Whether the agent's new runs follow the strict replay rules."""
+        return self.registry._strict
 
     def run(
         self,
