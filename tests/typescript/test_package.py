@@ -25,7 +25,7 @@ import * as pb from "./dist/protocol.js";
 const methods = Object.values(pb).filter((one) => one.path);
 console.log(JSON.stringify(methods, (_, value) => (value?.byNumber ? value.fields : value)));
 """
-SLOW_FILES = "features", "handover", "mistakes"
+SLOW_FILES = "features", "handover", "mistakes", "retrying"
 TYPES = {
     "string": "STRING",
     "bytes": "BYTES MESSAGE",  # a message that the SDK does not decode
@@ -106,7 +106,7 @@ async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, gr
     for block in page.blocks("ts"):
         (tmp_path / block.split()[1]).write_text(block)
     compiling = shlex.split(page.block("npx tsc").splitlines()[0])
-    run(NODE, TSC, *compiling[2:], "plan.ts", "refund.ts", cwd=tmp_path)
+    run(NODE, TSC, *compiling[2:], "plan.ts", "refund.ts", "order.ts", cwd=tmp_path)
     if tuple(map(int, run(NODE, "-v")[1:].split(".")[:2])) >= (20, 19):
         required = run(NODE, "-p", "typeof require('coord-sdk').Worker", cwd=tmp_path)
         assert required == "function\n"

@@ -126,6 +126,19 @@ async def test_an_interrupted_effect_is_not_repeated(address, client, workers):
     assert workers.ledger() == ["step", "effect"]
 
 
+async def test_a_step_keeps_its_count_of_failures_through_a_crash(address, client, workers):
+    first = workers.start(address, leaseMs=2_000)
+    task_id = await submit(client, workers, "retried")
+    await eventually(lambda: len(workers.ledger()) == 3)
+    first.kill()
+    workers.start(address, edition=2)
+    assert await result(client, task_id) == "declined"
+    # Four failures and the interrupted attempt, all with one idempotency key.
+    assert workers.ledger() == workers.ledger()[:1] * 5
+    steps = steps_of(0, await client.journal.read(task_id), [])
+    assert [(one.name, one.note) for one in steps] == [("charge", "failed")] * 4
+
+
 async def test_a_blocked_event_loop_keeps_its_lease_for_a_while(address, client, workers):
     workers.start(address, leaseMs=2_000, maxBlockedMs=4_000)
     task_id = await submit(client, workers, "block", 3_500)

@@ -7,6 +7,7 @@ import type { Execution } from "./execution.js";
 import { type Role, SEPARATOR, noteKey } from "./history.js";
 import * as pb from "./protocol.js";
 import { Receivers, whenAwaited } from "./receivers.js";
+import { type RetryOptions, currentPolicy, withPolicy } from "./retrying.js";
 import { resultOf } from "./run.js";
 import { currentScope } from "./scope.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
@@ -64,6 +65,14 @@ export class Context {
   /** Like `step`, but never runs twice. If the outcome was lost, it throws `UnknownOutcomeError`. */
   once<A extends unknown[], T>(name: string, fn: (...args: A) => T, ...args: A): Promise<Awaited<T>> {
     return this.#invoke("effect", name, fn, args);
+  }
+
+  /**
+   * Calls `body` and returns its result. Each step that it starts is retried, with the same
+   * idempotency key, before the handler sees a failure. Effects and a `PermanentError` are not.
+   */
+  retrying<T>(options: RetryOptions, body: () => T): T {
+    return withPolicy(this, options, body);
   }
 
   /** Returns the time at which the run first got here, like `Date.now()`. */
@@ -217,6 +226,7 @@ export class Context {
       key,
       perform,
       args: args.length ? digest(encoded) : undefined,
+      retry: role === "step" ? currentPolicy(this) : undefined,
     });
     return fromOutcome(data ?? EMPTY) as Awaited<T>;
   }
@@ -234,7 +244,7 @@ export class Context {
     return (fromOutcome(data ?? EMPTY) as number | null) ?? Infinity;
   }
 
-  #wait(wait: Wait): Promise<Buffer | undefined> {
+  #wait(wait: Wait & { key: string }): Promise<Buffer | undefined> {
     return this.#execution.call({ id: `wait ${wait.key}`, role: "internal", wait });
   }
 

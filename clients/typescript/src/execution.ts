@@ -10,12 +10,14 @@
 
 import { setMaxListeners } from "node:events";
 import { checkSize, upload } from "./blobs.js";
-import { PermanentError, UnknownOutcomeError, errorOf, failureOf, hasReason, isLeaseLost } from "./errors.js";
+import { type Failure, PermanentError, UnknownOutcomeError } from "./errors.js";
+import { errorOf, failureOf, hasReason, isLeaseLost } from "./errors.js";
 import { DROPPED_KEY, type Difference, History, type Marks, type Outcome, PARKED_KEY } from "./history.js";
 import { type Recorded, type Role, SEPARATOR, isCommitment, likeness, noteKey } from "./history.js";
 import { Journal, type Writes } from "./journal.js";
 import type { Output } from "./output.js";
 import { type Claimed, JournalState } from "./protocol.js";
+import { type Backoff, type RetryPolicy, nextBackoff } from "./retrying.js";
 import { type Owner, type Scope, currentScope, hasTimer, within } from "./scope.js";
 import type { Sessions } from "./session.js";
 import { toJson } from "./values.js";
@@ -40,7 +42,7 @@ export type Ending =
   | { type: "release" | "park" | "gone"; reason: string };
 
 export type Request = { id: string; role: Role; args?: string | undefined } & (
-  { key: string; perform: () => Buffer | Promise<Buffer> } | { wait: Wait }
+  { key: string; perform: () => Buffer | Promise<Buffer>; retry?: RetryPolicy | undefined } | { wait: Wait }
 );
 
 interface Call {
@@ -54,6 +56,7 @@ interface Call {
   moment: object;
   outcome?: Outcome;
   error?: Error;
+  backoff?: Backoff | undefined;
 }
 
 export class Execution implements Owner {
@@ -206,6 +209,7 @@ export class Execution implements Owner {
       const difference = record && this.history.checkRecorded(marks, record);
       if (difference) this.park(difference);
       marks.paid = record?.paid;
+      call.backoff = record?.backoff;
       if (record?.outcome) this.#enqueue(call, record.outcome, record.position);
       else this.#unstarted.push(call);
       this.#schedule();
@@ -325,11 +329,22 @@ export class Execution implements Owner {
         this.waits.add(request.wait, (outcome) => this.#enqueue(call, outcome));
         continue;
       }
-      this.#running.add(call);
       if (request.role === "effect") this.#beginEffect(call, request);
-      else void this.#perform(call, request);
+      else this.#beginStep(call, request);
     }
     return true;
+  }
+
+  /** During its backoff, a step counts as a wait, so the task can be suspended. */
+  #beginStep(call: Call, request: Extract<Request, { key: string }>): void {
+    const run = () => {
+      this.#running.add(call);
+      void this.#perform(call, request);
+    };
+    // A step must finish only if the handler has returned, and then no wait ends any more.
+    if (call.backoff && request.retry && !this.#mustFinish.has(call)) {
+      this.waits.add({ deadline: call.backoff.deadline }, run);
+    } else run();
   }
 
   /** Without `await`, a handler continues past an approval within the same moment. */
@@ -341,6 +356,7 @@ export class Execution implements Owner {
 
   #beginEffect(call: Call, request: Extract<Request, { key: string }>): void {
     const effect = call.record?.effect;
+    this.#running.add(call);
     this.#mustFinish.add(call);
     if (effect?.value) this.#record(call, request.key, { value: effect.value }, undefined);
     else if (effect) {
@@ -358,7 +374,8 @@ export class Execution implements Owner {
     }
   }
 
-  async #perform(call: Call, { id, key, role, perform }: Extract<Request, { key: string }>): Promise<void> {
+  async #perform(call: Call, request: Extract<Request, { key: string }>): Promise<void> {
+    const { id, key, role, perform } = request;
     const step = { id, isStarting: true, isRunning: true, hasReadKey: false };
     let outcome: Outcome;
     if (role === "effect") this.#openEffects++;
@@ -381,12 +398,31 @@ export class Execution implements Owner {
           outcome,
           await upload(this.services.sessions, outcome.value, { taskId: this.claim.taskId }),
         );
-      else this.#record(call, key, outcome, undefined);
+      else if (!this.#retry(call, request, outcome.failure)) this.#record(call, key, outcome, undefined);
     } catch (error) {
       this.abandon(error);
     } finally {
       if (role === "effect") this.#openEffects--;
     }
+  }
+
+  /** Records a failure that the handler does not see, and starts the backoff. Returns false if it is final. */
+  #retry(call: Call, request: Extract<Request, { key: string }>, failure: Failure): boolean {
+    if (!request.retry || this.#mustFinish.has(call)) return false;
+    const backoff = nextBackoff(request.retry, call.backoff, failure, this.waits.now());
+    if (!backoff) return false;
+    const item = {
+      state: STEP,
+      key: noteKey(request.key, "failed", "step", this.claim.fencingToken, backoff.failures),
+      outcome: toJson({ ...failure, backoff }, ""),
+      marks: JSON.stringify(call.marks),
+    };
+    this.journal.write([item], () => {
+      call.backoff = backoff;
+      this.#running.delete(call);
+      this.#beginStep(call, request);
+    });
+    return true;
   }
 
   /** `stored` is the value as the journal takes it, or undefined if there is none to write. */

@@ -8,6 +8,7 @@
 
 import type { Failure } from "./errors.js";
 import { type Entry, JournalState } from "./protocol.js";
+import type { Backoff } from "./retrying.js";
 
 /** "internal" is for the calls that the SDK makes on behalf of another call. */
 export type Role = "step" | "effect" | "child" | "decision" | "sleep" | "internal";
@@ -36,8 +37,10 @@ export interface Recorded extends Marks {
   number: number;
   /** The number of the entry at which the handler observed the outcome. */
   position: number;
-  /** Undefined for an effect that has only begun, or whose end no handler has observed. */
+  /** Undefined for a step with a `backoff`, and for an effect whose end no handler has observed. */
   outcome?: Outcome | undefined;
+  /** Of a step whose failures so far were all retried by `ctx.retrying`. */
+  backoff?: Backoff;
   /** Of an effect: its value if it has one, and the last error that it threw. */
   effect?: { value?: Buffer | undefined; error?: string };
   /** An operator has allowed the run to continue without it. */
@@ -69,9 +72,12 @@ const RESOLVED_KEY = `resolved${SEPARATOR}resolved;`;
 const INHERITED_KEY = ` result${SEPARATOR}inherited;`;
 const ROLL_BACK = "Roll back, and give the changed task a new name";
 
-/** Returns the key of an entry about a call, in the form that the dashboard and the CLI read. */
-export function noteKey(label: string, note: string, kind: string, token: bigint | "" = ""): string {
-  return `${label} (${note})${SEPARATOR}${note};${token};${kind};1;1;;;;;`;
+/**
+ * Returns the key of an entry about a call, in the form that the dashboard and the CLI read.
+ * `serial` distinguishes equal notes under one token.
+ */
+export function noteKey(label: string, note: string, kind: string, token: bigint | "" = "", serial?: number): string {
+  return `${label} (${note})${SEPARATOR}${note};${token};${kind};1;1;${serial ?? ""};;;;`;
 }
 
 export function isCommitment({ role, paid }: Marks): boolean {
@@ -275,13 +281,16 @@ export class History {
       this.inherited.set(key.split(" ")[1] ?? "", value);
     } else if (entry.marks) {
       const marks = JSON.parse(entry.marks) as Marks;
-      const record = records.get(marks.id) ?? { ...marks, number, position: number };
+      let record = records.get(marks.id);
+      // A later attempt of a step replaces the marks, since it may be the first to read the idempotency key.
+      if (!record || record.backoff) record = { ...marks, number: record?.number ?? number, position: number };
       records.set(marks.id, record);
       record.position = number;
       if (state !== JournalState.STEP) record.effect = { value: state === JournalState.DONE ? value : undefined };
       else if (key.includes(`${SEPARATOR}failed;`)) {
-        const failure = parsed(entry) as Failure;
-        record.outcome = { failure };
+        const { backoff, ...failure } = parsed(entry) as Failure & { backoff?: Backoff };
+        if (backoff) record.backoff = backoff;
+        else record.outcome = { failure };
         const hasThrown = failure.types[0] !== "UnknownOutcomeError";
         if (record.effect && hasThrown) record.effect.error ??= `${failure.types[0]}: ${failure.message}`;
       } else if (!record.effect) record.outcome = { value };

@@ -12,6 +12,7 @@ export {
 } from "./errors.js";
 export type { OutputEvent } from "./follow.js";
 export type { Lock } from "./lock.js";
+export type { RetryOptions } from "./retrying.js";
 export type { Run } from "./run.js";
 export { type Task, type TaskOptions, task } from "./task.js";
 export { Worker, type WorkerOptions } from "./worker.js";

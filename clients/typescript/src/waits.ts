@@ -17,7 +17,8 @@ const MAX_SHOWN_SIGNALS = 16;
 const NO_SIGNAL = "agentnode.no-signal"; // polling for it records a timeout
 
 export interface Wait {
-  key: string;
+  /** Without a key, the wait is a timer whose end is not recorded. */
+  key?: string;
   signal?: string;
   /** In cluster time. */
   deadline: number;
@@ -117,9 +118,16 @@ export class Waits {
   }
 
   #end(wait: Wait, signal: pb.Entry | undefined): void {
+    const { key } = wait;
+    if (key === undefined) {
+      this.#pending.get(wait)?.({ timedOut: true });
+      this.#pending.delete(wait);
+      this.host.onIdle();
+      return;
+    }
     this.#isBusy = true;
     this.journal.command(async () => {
-      const request = { ...this.journal.lease, key: wait.key, signals: [signal?.signal ?? NO_SIGNAL], timeoutMs: 0 };
+      const request = { ...this.journal.lease, key, signals: [signal?.signal ?? NO_SIGNAL], timeoutMs: 0 };
       const { ended } = await this.sessions.write(pb.Suspend, request);
       if (signal) this.journal.unread.splice(this.journal.unread.indexOf(signal), 1);
       this.#pending.get(wait)?.(

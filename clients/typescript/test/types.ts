@@ -9,7 +9,10 @@ const parent = task({ name: "parent" }, async (ctx) => {
   await ctx.step("repeat", (count: number) => "x".repeat(count), "3");
   // @ts-expect-error The input must fit the task.
   await ctx.spawn("remote", remote, sum);
-  return sum;
+  const length: number = await ctx.retrying({ maxAttempts: 5 }, () => ctx.step("length", () => 1));
+  // @ts-expect-error The option is called maxAttempts.
+  await ctx.retrying({ attempts: 5 }, () => ctx.now("now"));
+  return sum + length;
 });
 
 const client = new Client();

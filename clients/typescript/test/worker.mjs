@@ -8,6 +8,7 @@ const note = (line) => appendFileSync(ledger, `${line}\n`);
 const opened = async (gate) => {
   while (!existsSync(`${ledger}.${gate}`)) await sleep(20);
 };
+let charges = 0;
 
 const handlers = {
   echo: (_, input) => input,
@@ -49,6 +50,15 @@ const handlers = {
       await opened("pay");
     });
     return "paid";
+  },
+  async retried(ctx) {
+    const charge = async () => {
+      note(ctx.idempotencyKey);
+      if (edition === 1 && ++charges === 3) await opened("never");
+      throw new Error("declined");
+    };
+    const options = { maxAttempts: 4, backoffInitialMs: 1 };
+    return ctx.retrying(options, () => ctx.step("charge", charge)).catch((error) => error.message);
   },
   block(ctx, ms) {
     note("blocking");
