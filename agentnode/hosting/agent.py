@@ -91,7 +91,7 @@ class Agent(_RegistryHolder):
                 " Remove on_change, and rerun single runs with `coord task resolve --rerun`"
             )
         self.registry = Registry(version=version, on_change=on_change)
-        self.registry._strict = strict
+        self.registry._strict = self.registry._owners.is_strict = strict
         self.registry._middleware = checked_middleware(middleware)
         self.registry._record_inputs = checked_setting(record_inputs)
         self.registry._events_topic = checked_topic(events_topic)
@@ -294,8 +294,8 @@ class Agent(_RegistryHolder):
         `subscription` names the position in the topic, and defaults to the task's name, followed by
         `@QUEUE` outside the default queue. A new subscription starts at the oldest retained
         message, or with `from_end` at the next one. A function that is renamed with `aliases` keeps
-        its subscription. To move it to another queue, pass the old name as `subscription`. The
-        other options are those of `task`.
+        its subscription. To move it to another queue, pass the old name as `subscription`. A
+        strict agent must always pass it. The other options are those of `task`.
         """
         check_subscription(topic, subscription, ordered, options)
         task = self.task(
@@ -365,8 +365,8 @@ class Agent(_RegistryHolder):
 
         Each worker stores the schedule when it starts, which neither resets nor resumes it. A task
         that is renamed with `aliases` keeps its schedule and its name. To move it to another queue,
-        pass that `name`. Removing the decorator does not delete the schedule: use
-        `coord schedule delete`.
+        pass that `name`. A strict agent must always pass it. Removing the decorator does not delete
+        the schedule: use `coord schedule delete`.
         """
         arguments = (args, kwargs or {})
         return ScheduleDeclaration(

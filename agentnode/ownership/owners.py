@@ -57,17 +57,21 @@ class _Known:
 
 
 class Owners:
-    """`tasks` yields the agent's handlers as they are at that moment."""
+    """`tasks` yields the agent's handlers as they are at that moment. If it `is_strict`, every
+    declaration must name its data."""
 
     def __init__(self, tasks: Iterable[Task], *, is_versioned: bool) -> None:
         self._tasks, self._is_versioned = tasks, is_versioned
+        self.is_strict = False
         self._declarations: dict[Declared, Declared] = {}
         self._known: WeakKeyDictionary[Client, _Known] = WeakKeyDictionary()
         self._neighbors: set[tuple[str, str]] = set()
         _in_process.add(self)
 
     def add(self, one: Declared) -> StoredName:
-        """Add a declaration, or replace an equal one."""
+        """Add a declaration, or replace an equal one. Raises TypeError if it lacks a name."""
+        if self.is_strict and not one.explicit:
+            raise TypeError(_missing_name(one))
         self._declarations = {**self._declarations, one: one}
         return StoredName(self, one)
 
@@ -195,6 +199,7 @@ class Owners:
             {one.queue for one in tasks} | {one.queue for one in declarations},
             {module_of(one.function) for one in tasks},
             self._is_versioned,
+            self.is_strict,
             lambda owner: owner[:2] + owner[3:5] in others,
             self._neighbors,
         )
@@ -243,6 +248,19 @@ def _held_functions(outcomes: Mapping[Declared, Outcome]) -> set[tuple[str, ...]
         for one, outcome in outcomes.items()
         if isinstance(outcome, HeldBackError)
     }
+
+
+def _missing_name(one: Declared) -> str:
+    kind = one.kind
+    text = (
+        f"the {kind.word} of {one.function!r} must name its stored data, because its agent is"
+        f" strict: pass {kind.option}={one.default!r} to {kind.declared_by}. That is its name"
+        " without strict=True, so an existing application keeps its data"
+    )
+    if one.aliases:
+        former = kind.default_name(one.scope, one.aliases[0], one.queue)
+        text += f". If the data began under {one.aliases[0]!r}, pass {kind.option}={former!r}"
+    return f"{text}. If this code runs for several queues, give each a different name"
 
 
 def _move_warning(one: Declared, other: Owner) -> str:

@@ -30,6 +30,7 @@ class Program:
     queues: Collection[str]
     modules: Collection[str]
     is_versioned: bool
+    is_strict: bool
     is_in_process: Callable[[Owner], bool]
     neighbors: set[tuple[str, str]]  # functions and their queues
 
@@ -52,13 +53,14 @@ class Decision:
             try:
                 if name := one.explicit or await self._existing(one):
                     self._assign(one, name)
-                if not name or (one.explicit and one.settings):
+                if not name or one.explicit:
                     new.append(one)
             except HeldBackError as error:
                 self.outcomes[one] = error
         for one in new:
             try:
                 if one.explicit:
+                    await self._check_switch(one)
                     await self._check_not_twice(one)
                 else:
                     await self._check_other_queues(one)
@@ -95,14 +97,19 @@ class Decision:
         recorded = reversed(self.cluster.recorded(one.kind, one.scope))
         return next((at for at in recorded if at.name == name), None)
 
-    async def _stored(self, one: Declared) -> Mapping[str, Owner]:
+    async def _find(self, one: Declared) -> Mapping[str, Owner] | None:
+        """Return the data of the declaration's kind, or None without the right to look."""
         names = [
-            other.explicit or one.kind.default_name(one.scope, name, other.queue)
+            name
             for other in self.program.declarations
             if (other.kind, other.scope) == (one.kind, one.scope)
-            for name in other.names
+            for function in other.names
+            for name in (other.default, one.kind.default_name(one.scope, function, other.queue))
         ]
-        stored = await self.cluster.stored(one.kind, one.scope, names)
+        return await self.cluster.stored(one.kind, one.scope, names)
+
+    async def _stored(self, one: Declared) -> Mapping[str, Owner]:
+        stored = await self._find(one)
         if stored is None and one.aliases and one.kind is not SCHEDULE:
             former = one.kind.default_name(one.scope, one.aliases[0], one.queue)
             raise HeldBackError(
@@ -198,9 +205,28 @@ class Decision:
             return not is_still_task and not await self.cluster.has_workers(former)
         return await self._may_precede(one, former)
 
+    async def _check_switch(self, one: Declared) -> None:
+        """The error that asks a strict declaration for a name cannot consult the cluster, so it
+        suggests the default name. That is wrong for a function that was renamed or moved."""
+        suggested = one.kind.default_name(one.scope, one.function, one.queue)
+        if not self.program.is_strict or one.explicit != suggested:
+            return
+        recorded = self.cluster.recorded(one.kind, one.scope)
+        own = suggested, one.function, one.queue
+        if any((at.name, at.function, at.queue) == own for at in recorded if not at.is_dropped):
+            return
+        stored = await self._find(one) or {}
+        former = None if suggested in stored else self._renamed(one, stored)
+        if former is not None and former.name in stored:
+            raise HeldBackError(
+                f"{_held(one)}: it has used {one.kind.describe(one.scope, former.name)} so far, and"
+                f" with {one.kind.option}={suggested!r} it would {one.kind.harm}. To keep the data,"
+                f" pass {one.kind.option}={former.name!r}. To start without it, pass any other name"
+            )
+
     async def _check_not_twice(self, one: Declared) -> None:
         """A schedule that differs from its predecessor only in its name would run twice."""
-        if self.program.is_versioned or self._latest(one, one.explicit) is not None:
+        if not one.settings or self.program.is_versioned or self._latest(one, one.explicit):
             return
         for former in self._same_settings(one):
             stored = await self._stored(one)

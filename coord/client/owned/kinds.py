@@ -17,9 +17,10 @@ _MAX_CHATS: Final = 200
 
 
 class Kind:
-    """One kind of stored data. `option` is the keyword that spells out the name of that data."""
+    """One kind of stored data. `option` is the keyword of `declared_by` that names that data."""
 
     word: str
+    declared_by: str
     option: str
     harm: str  # what a declaration does if it starts without its predecessor's data
     is_shared = False  # functions of the same name in two queues need explicit names
@@ -48,6 +49,7 @@ class Kind:
 
 class _Subscriptions(Kind):
     word, option, harm = "subscription", "subscription", "handle old messages again"
+    declared_by = "@agent.subscribe"
     is_shared = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
@@ -82,6 +84,7 @@ class _Subscriptions(Kind):
 
 class _Schedules(Kind):
     word, option, harm = "schedule", "name", "run alongside it, and ignore its pause"
+    declared_by = "@agent.schedule"
     is_shared = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
@@ -110,6 +113,7 @@ class _Schedules(Kind):
 
 class _Chats(Kind):
     word, option, harm = "chat", "conversations", "forget its conversations"
+    declared_by = "@chat_task"
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
         return f"{queue}/{function}"
@@ -142,6 +146,7 @@ class _Chats(Kind):
 
 class _Receipts(Kind):
     word, option, harm = "webhook endpoint", "name", "accept its deliveries again"
+    declared_by = "webhook_app"
     is_partial = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:

@@ -54,7 +54,7 @@ def chat_task(
 
     Conversations are stored in the topics `chat/NAME/ID`. `conversations` sets NAME, which defaults
     to QUEUE/TASK. A task that is renamed with `aliases` keeps them. To move it to another queue,
-    pass the old NAME.
+    pass the old NAME. A strict agent must always pass `conversations`.
     """
     if not isinstance(agent, Agent):
         raise TypeError("write the decorator with an agentnode.Agent: @chat_task(agent)")

@@ -71,8 +71,9 @@ def webhook_app(
 
     Delivery IDs are kept for 7 days in the topic `webhook/NAME`. A function needs a `name`; for a
     task, it defaults to PROVIDER/QUEUE/TASK, and stays the same if the task is renamed with
-    `aliases`. To move the task to another queue, pass the old name. The endpoint connects as
-    `agent` does, or else as the task's agent, or to COORD_ENDPOINTS."""
+    `aliases`. To move the task to another queue, pass the old name. The task of a strict agent
+    always needs a `name`. The endpoint connects as `agent` does, or else as the task's agent, or to
+    COORD_ENDPOINTS."""
     if provider not in SCHEMES:
         raise ValueError(f"provider must be one of {', '.join(SCHEMES)}, not {provider!r}")
     owner = None

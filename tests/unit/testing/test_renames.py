@@ -3,6 +3,7 @@ deployment takes none. Every test runs for each kind of stored data, and judges 
 outside the product."""
 
 import asyncio
+import re
 import textwrap
 
 import pytest
@@ -41,9 +42,9 @@ class Feature:
     def __init__(self, cluster):
         self.cluster, self.client, self.ledger, self.uses = cluster, cluster.client, [], 0
 
-    def build(self, function="bill", queue="shop", module="app", body="", **options):
+    def build(self, function="bill", queue="shop", module="app", body="", strict=False, **options):
         """Return an agent as another process would have it."""
-        agent = Agent(queue=queue, version=options.pop("version", ""))
+        agent = Agent(queue=queue, version=options.pop("version", ""), strict=strict)
         sibling = options.pop("sibling", f"{module}_ping")
         source = textwrap.dedent(self.source).replace("NAME", function).replace("BODY", body)
         scope = {"agent": agent, "ledger": self.ledger, "options": options, "__name__": module}
@@ -496,3 +497,56 @@ async def test_check_fails_for_a_missing_queue_unless_a_declaration_moves_there(
     assert (await checked(app.client, moved)).is_safe
     with pytest.raises(NotFoundError, match="queue 'shpo' does not exist"):
         await checked(app.client, app.build("notify", "shpo", "mailer", "print()"))
+
+
+def suggested_name(app, *args, **options):
+    """Return the argument that the error of a strict declaration without a name asks for."""
+    with pytest.raises(TypeError, match="must name its stored data") as raised:
+        app.build(*args, strict=True, **options)
+    option, name = re.search(r"pass (\w+)='(.+?)' to ", str(raised.value)).groups()
+    return {option: name}
+
+
+async def test_a_switch_to_strict_with_the_suggested_name_keeps_the_data(app):
+    named = suggested_name(app)
+    assert named == {app.option: app.stored}
+    await app.deploy(strict=True, **named)
+    app.check()
+    await app.deploy()  # a rollback
+    app.check()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing"])
+async def test_a_switch_to_strict_is_held_back_if_the_data_has_another_name(app, earlier):
+    code = {"queue": "billing"} if earlier == "a move" else {"function": "charge"}
+    if earlier == "a rename":
+        await app.deploy(**code, aliases=["bill"])
+    elif earlier == "a move":
+        await record_an_unnamed_move(app, "billing")
+    else:  # the same deploy renames the function
+        code["aliases"] = ["bill"]
+        with pytest.raises(TypeError, match=f"under 'bill', pass {app.option}={app.stored!r}"):
+            app.build(**code, strict=True)
+    named = suggested_name(app, **code)
+    if named != {app.option: app.stored}:  # a schedule's name does not depend on its queue
+        (held,) = (await checked(app.client, app.build(**code, strict=True, **named))).held_back
+        assert f"To keep the data, pass {app.option}={app.stored!r}" in held
+    await app.deploy(**code, strict=True, **{app.option: app.stored})
+    app.check()
+
+
+async def test_a_strict_declaration_starts_with_the_name_that_it_passes(app):
+    await app.workers.stop()
+    other = type(app)(app.cluster)
+    await other.deploy("charge", strict=True, **suggested_name(app, "charge"))
+    assert other.ledger
+
+
+def test_the_schedule_of_a_strict_workflow_needs_a_name():
+    agent = Agent(strict=True)
+    with pytest.raises(TypeError, match=r"pass name='report' to @agent\.schedule"):
+
+        @agent.schedule("0 3 * * *")
+        @agent.workflow()
+        def report(): ...
