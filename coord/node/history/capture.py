@@ -29,7 +29,18 @@ from coord.node.history import workflows
 from coord.node.history.blocks import Completion, blocks_of, is_plain
 from coord.node.history.catalog import Gap, GapReason
 from coord.node.history.consumers import term_of_run, term_of_task
-from coord.node.history.records import HELD, TASK, WORKFLOW, Calls, Head, Row, sealed
+from coord.node.history.records import (
+    HELD,
+    TASK,
+    WORKFLOW,
+    Calls,
+    FlowInput,
+    Head,
+    Row,
+    TaskBody,
+    fields_at,
+    sealed,
+)
 from coord.node.history.terms import (
     CALLS,
     CONVERSATION,
@@ -53,7 +64,6 @@ _TOKEN: Final = 2  # positions in a `LeaseEnd`
 _OUTCOME: Final = 5
 _CHAT_LABEL: Final = "coord_chat"  # the SDK's, on each turn of a chat
 _SESSION_STEP: Final = "session."  # starts the steps in which adapters load a conversation
-_SUCCESSORS_LEVEL: Final = 10  # older nodes could not read a copy of a record with that field
 
 log = structlog.get_logger("coord.history")
 
@@ -242,7 +252,8 @@ class Capture:
         if any(call.number == TAKEN_BACK for call in calls):
             terms.append(correction_term(namespace, task.serial, token))
         key = ctx.revision, task.serial, namespace, queue
-        head = Calls(*key, task.type, labels, token, ctx.wall_ms, ancestors[-1], calls)
+        stored = [call[: fields_at(ReportedCall, ctx.level)] for call in calls]
+        head = Calls(*key, task.type, labels, token, ctx.wall_ms, ancestors[-1], stored)
         self._add(head, " ".join([*terms, term_of_task(self._state, task)]), "", None)
 
     def _add_task(self, task: Task) -> None:
@@ -276,16 +287,18 @@ class Capture:
                 workflow_id, node = self._tables.flows.place_of(task)[:2]
             head += (workflow_id, node, *self._parent_of(serial, namespace, more))
             terms = " ".join([terms, *more])
-        is_replaceable = task.cause and self._ctx.level >= _SUCCESSORS_LEVEL
-        successor = merged_into(self._tables, task) if is_replaceable else ""
+        successor = merged_into(self._tables, task) if task.cause else ""
         entries = self._journal.entries.of(serial) if task.journal_size else []
         if entries or task.spending is not None or flow is not None or successor:
-            given = None if flow is None else workflows.input_of(self._state, task)
-            body += (_steps_of(entries), _spending_of(task), given, task.options.payload_form)
+            level, form = self._ctx.level, task.options.payload_form
+            found = None if flow is None else workflows.input_of(self._state, task)
+            given = found and found[: fields_at(FlowInput, level)]
+            body += (_steps_of(entries), _spending_of(task), given, form)
+            body = ((*body, successor) if successor else body)[: fields_at(TaskBody, level)]
         if entries and flow is None and _is_turn(task, entries):
             terms += f" {CONVERSATION}"
         terms += f" {term_of_task(self._state, task)}"
-        self._add(head, terms, error, (*body, successor) if successor else body)
+        self._add(head, terms, error, body)
 
     def _add_blocks(self, completions: list[Completion]) -> None:
         wall_ms = self._ctx.wall_ms

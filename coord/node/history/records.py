@@ -5,12 +5,14 @@ calls. Its key is the revision at which that happened, so it is the same on ever
 reads only the `Head`.
 
 Records are msgpack arrays with a checksum. They outlive upgrades, so fields may only be appended,
-with a default."""
+with a default. Older builds reject fields that they do not know, and can read the store after a
+rollback, so a new field also needs a feature level: see `fields_at`."""
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from typing import Any, Final
 
 import msgpack
@@ -21,6 +23,7 @@ from coord.core.base.request import Labels
 from coord.core.base.values import KEY_BYTES, Value
 from coord.core.costs.ancestry import TASK as TASK  # noqa: PLC0414 - the kinds of records
 from coord.core.costs.ancestry import WORKFLOW as WORKFLOW  # noqa: PLC0414
+from coord.core.tasks.attempts.model_calls import ReportedCall
 from coord.node.codec.values import ref_unpacker
 
 STATES: Final = {
@@ -145,6 +148,22 @@ class WorkflowBody(NamedTuple):
     results: tuple[Value | None, ...] | None
     nodes: tuple[tuple[tuple[Any, ...], tuple[Any, ...]], ...]
     events: tuple[tuple[Any, ...], ...]
+
+
+_NEW_FIELDS: Final[Mapping[type, Mapping[int, str]]] = {
+    TaskBody: {9: "payload_form", 10: "merged_into"},
+    FlowInput: {9: "is_value"},
+    ReportedCall: {10: "kind"},
+}
+"""The first field that each feature level has appended. The fields of steps need no entry, because
+the state machine leaves them empty below their level."""
+
+
+@cache
+def fields_at(kind: Any, level: int) -> int:
+    """Return how many fields of a named tuple the store may hold at a feature level."""
+    later = [kind._fields.index(name) for since, name in _NEW_FIELDS[kind].items() if since > level]
+    return int(min(later, default=len(kind._fields)))
 
 
 Row = tuple[int, int, int, str, str, bytes, bytes | None, bytes, Sequence[int]]
