@@ -243,9 +243,9 @@ async def store_data(client: Client) -> dict[str, Any]:
 
 
 async def record(folder: Path) -> None:
-    """Write the directories n1 and backup, and facts.json with the ids of the work."""
+    """Write the directories n1 and backup, a SQL database, and facts.json with the work's ids."""
     # Release 0.3.0 runs the rest of this module in a rolling upgrade, and cannot import these.
-    from tests.compat import in_flight_frameworks, in_flight_level9
+    from tests.compat import in_flight_frameworks, in_flight_level9, in_flight_level10
 
     admin = new_token(TokenKind.ACCESS)
     settings: Any = {"admin_token_hash": admin.secret_hash.hex(), "snapshot_entries": 100}
@@ -257,20 +257,23 @@ async def record(folder: Path) -> None:
             with provided(lambda: client):
                 facts: dict[str, Any] = await start_handlers(client)
                 facts |= await in_flight_level9.start(client, connect)
+                facts |= await in_flight_level10.start(client, folder)
                 await in_flight_frameworks.start(client)
         async with connect(admin.text) as client:  # a session without the worker's offer
             while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
                 await client.kv.put("filler", b"")
             facts |= await start_plain_tasks(client) | await store_data(client)
+            facts |= await in_flight_level10.start_plain_tasks(client)
             states = {task.state for task in await client.tasks.list()}
             assert states == {one for one in TaskState if one > 0}, states
             idle = {serial_of(facts[name]) for name in ("order", "dead", "parent", "undecided")}
             await eventually(lambda: idle <= set(journal_of(state).storage.sealed), 60)
+            await eventually(lambda: not nodes.running[0].server.history.usage.has_unshared, 60)
             await client.backups.create(folder / "backup", history=True)
             await nodes.stop()  # before the client releases anything
     with open_stopped(folder / "n1") as node:
         facts |= {"admin": admin.text, "digest": node.machine.digest(), "wall_ns": time.time_ns()}
-    (folder / "facts.json").write_text(json.dumps(facts))
+    (folder / "facts.json").write_text(json.dumps(facts | {"python": sys.version}))
 
 
 def main(commit: str) -> None:
@@ -281,7 +284,7 @@ def main(commit: str) -> None:
             shutil.copy(module, build.root / "tests/compat")
         build.run("-c", f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))")
         with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
-            for name in ("n1", "backup", "facts.json"):
+            for name in ("n1", "backup", "shop.db", "facts.json"):
                 archive.add(out / name, name)
 
 

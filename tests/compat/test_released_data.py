@@ -4,11 +4,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import shutil
 import tarfile
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from itertools import product
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -27,13 +30,16 @@ from coord.node.recovery.backups import restore_file
 from coord.node.recovery.recover import count_missing_values
 from coord.node.recovery.seed import Target
 from coord.node.recovery.stopped import open_stopped
-from tests.compat import in_flight, log_tool
+from tests.compat import in_flight, log_tool, rollback
 from tests.compat.in_flight import IN_A_BLOB, ON_DISK, serving, translate, until, working
-from tests.support.old_build import OLD_COMMITS, RELEASES
+from tests.support.old_build import OLD_COMMITS, RELEASES, ROOT
 from tests.support.secure_nodes import CLUSTER
 from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
+
+RECORDED = ("0.3.0", "0.4.0", "0.5.0")
+OLDEST_AND_NEWEST = ["0.3.0", pytest.param("0.4.0", marks=pytest.mark.long), "0.5.0"]
 
 
 def unpack(release: str, folder: Path) -> Facts:
@@ -46,9 +52,28 @@ def unpack(release: str, folder: Path) -> Facts:
     return facts | {"level": OLD_COMMITS[RELEASES[release]]}
 
 
-@pytest.fixture(params=["0.3.0", "0.4.0"])
-def facts(request: pytest.FixtureRequest, tmp_path: Path) -> Facts:
-    return unpack(request.param, tmp_path)
+@pytest.fixture
+def facts(release: str, tmp_path: Path) -> Facts:
+    return unpack(release, tmp_path)
+
+
+def upgrades_from(*releases: str) -> pytest.MarkDecorator:
+    """Run a test on the directory and on the backup of each release, at its level and at the
+    highest. CI takes two cases each of the oldest and the newest, and rolls back to the oldest."""
+    ways = [*product(("directory", "backup"), (False, True), [False]), ("directory", False, True)]
+    in_ci = {
+        (release, *way)
+        for release in (releases[0], releases[-1])
+        for way in (("directory", False, release == releases[0]), ("backup", True, False))
+    }
+    cases = [(release, *way) for release in releases for way in ways]
+    return pytest.mark.parametrize(
+        ("release", "source", "raise_level", "rolls_back"),
+        [
+            pytest.param(*one, marks=pytest.mark.slow if one in in_ci else pytest.mark.long)
+            for one in cases
+        ],
+    )
 
 
 class Clocks:
@@ -82,7 +107,10 @@ async def upgraded(
         folder = folder / "restored"
         restore_file(file, None, Target(folder / "n1", CLUSTER, "n1", True))
     async with (
-        serving(folder, clocks.hardware, seal_after_ms=200) as (nodes, connect),
+        serving(folder, clocks.hardware, seal_after_ms=200, snapshot_entries=100) as (
+            nodes,
+            connect,
+        ),
         connect(facts["admin"]) as client,
     ):
         assert (await client.cluster.level()).level == facts["level"]
@@ -95,6 +123,22 @@ async def upgraded(
         check_state(state)
 
 
+async def check_rollback(request: pytest.FixtureRequest, release: str, folder: Path) -> None:
+    """Check that the release reads the state and the history that this build has left."""
+    old = request.getfixturevalue("releases")[RELEASES[release]]
+    copy = shutil.copytree(folder, folder / "rolled-back")
+    # The checkout comes last on the path, so that it supplies only what the release lacks.
+    script = (
+        f"import sys; sys.path.append({str(ROOT)!r}); import {rollback.__name__} as r; r.main()"
+    )
+    printed, expected = await asyncio.gather(
+        asyncio.to_thread(old.run, "-c", script, str(copy)), rollback.read_directory(folder)
+    )
+    assert len(expected) > 10
+    assert json.loads(printed.splitlines()[-1]) == expected
+
+
+@pytest.mark.parametrize("release", RECORDED)
 def test_the_snapshot_and_the_log_give_the_state_of_the_release(
     facts: Facts, tmp_path: Path
 ) -> None:
@@ -181,12 +225,16 @@ async def finish_handlers(client: Client, facts: Facts) -> None:
     assert (await client.mailboxes.request("cart/bob", "jam")).json() == ["tea", "milk", "jam"]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("raise_level", [False, True])
-@pytest.mark.parametrize("source", ["directory", "backup"])
+@upgrades_from(*RECORDED)
 async def test_the_work_of_the_release_finishes(
-    facts: Facts, tmp_path: Path, source: str, raise_level: bool
+    request: pytest.FixtureRequest,
+    tmp_path: Path,
+    release: str,
+    source: str,
+    raise_level: bool,
+    rolls_back: bool,
 ) -> None:
+    facts = unpack(release, tmp_path)
     async with upgraded(facts, tmp_path, source, raise_level) as (client, connect, state, clocks):
         await check_stored_data(client, facts)
         check = check_holders_are_replaced if source == "backup" else check_holders_continue
@@ -211,13 +259,16 @@ async def test_the_work_of_the_release_finishes(
         async with working(client):
             await finish_handlers(client, facts)
         assert in_flight.paid == []
+    if rolls_back:
+        await check_rollback(request, release, tmp_path)
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("release", OLDEST_AND_NEWEST)
 async def test_a_workflow_forks_at_a_node_that_wrote_to_its_board(
     facts: Facts, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Only 0.4.0 kept the history from which the write can be undone."""
+    """Release 0.3.0 did not keep the history from which the write can be undone."""
     async with upgraded(facts, tmp_path, "directory", raise_level=True) as (client, *_):
         await client.workflows.fork("running", "plan", new_id="fork")
         title = await client.boards.of_workflow("fork").get("title")
@@ -227,6 +278,7 @@ async def test_a_workflow_forks_at_a_node_that_wrote_to_its_board(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("raise_level", [False, True])
+@pytest.mark.parametrize("release", OLDEST_AND_NEWEST)
 async def test_schedules_and_retention_continue(
     facts: Facts, tmp_path: Path, raise_level: bool
 ) -> None:

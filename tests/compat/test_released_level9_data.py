@@ -16,18 +16,11 @@ from coord.core.journal.queries import journal_of
 from coord.core.tasks.records import serial_of
 from tests.compat import in_flight_level9 as app
 from tests.compat.in_flight import ON_DISK, paid, until, working
-from tests.compat.test_released_data import Facts, unpack, upgraded
+from tests.compat.test_released_data import Facts, check_rollback, unpack, upgraded, upgrades_from
 from tests.support.chat import Site
 from tests.support.webhooks import deliver
 
-pytestmark = pytest.mark.slow
-
 Connect = Callable[[str], Client]  # makes a client for a token
-
-
-@pytest.fixture
-def facts(tmp_path: Path) -> Facts:
-    return unpack("0.4.0", tmp_path)
 
 
 async def result_of(client: Client, task_id: str) -> Any:
@@ -129,11 +122,16 @@ async def finish_edited_runs(client: Client, connect: Connect, facts: Facts) -> 
     assert paid == ["generous"]
 
 
-@pytest.mark.parametrize("raise_level", [False, True])
-@pytest.mark.parametrize("source", ["directory", "backup"])
+@upgrades_from("0.4.0", "0.5.0")
 async def test_the_work_finishes(
-    facts: Facts, tmp_path: Path, source: str, raise_level: bool
+    request: pytest.FixtureRequest,
+    tmp_path: Path,
+    release: str,
+    source: str,
+    raise_level: bool,
+    rolls_back: bool,
 ) -> None:
+    facts = unpack(release, tmp_path)
     async with upgraded(facts, tmp_path, source, raise_level) as (client, connect, state, clocks):
         assert serial_of(facts["undecided"]) in journal_of(state).storage.sealed
         await check_records(client, facts)
@@ -143,12 +141,7 @@ async def test_the_work_finishes(
         await finish_work(client, facts)
         async with working(client, app.agent):
             assert await client.tasks.result(facts["debounced"], 60_000) == b'"Hello"'
-
-
-@pytest.mark.parametrize("raise_level", [False, True])
-@pytest.mark.parametrize("source", ["directory", "backup"])
-async def test_parked_and_resolved_runs_finish(
-    facts: Facts, tmp_path: Path, source: str, raise_level: bool
-) -> None:
-    async with upgraded(facts, tmp_path, source, raise_level) as (client, connect, *_):
+        paid.clear()
         await finish_edited_runs(client, connect, facts)
+    if rolls_back:
+        await check_rollback(request, release, tmp_path)

@@ -1,4 +1,4 @@
-"""This build continues the chats of release 0.4.0: see `tests/compat/in_flight_frameworks.py`."""
+"""This build continues the chats of the releases: see `tests/compat/in_flight_frameworks.py`."""
 
 import asyncio
 import json
@@ -28,11 +28,19 @@ from tests.support.rpc import local_node
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("source", "raise_level"), [("directory", False), ("backup", True)])
+@pytest.mark.parametrize(
+    ("release", "source", "raise_level"),
+    [
+        ("0.4.0", "directory", False),
+        pytest.param("0.4.0", "backup", True, marks=pytest.mark.long),
+        pytest.param("0.5.0", "directory", False, marks=pytest.mark.long),
+        ("0.5.0", "backup", True),
+    ],
+)
 async def test_only_the_approved_tool_and_the_last_model_call_run(
-    tmp_path: Path, source: str, raise_level: bool
+    tmp_path: Path, release: str, source: str, raise_level: bool
 ) -> None:
-    facts = unpack("0.4.0", tmp_path)
+    facts = unpack(release, tmp_path)
     async with (
         upgraded(facts, tmp_path, source, raise_level) as (client, *_),
         working(client, agent),
@@ -51,8 +59,11 @@ def regenerate(site: Site, text: str, message_id: str):
 
 
 @pytest.mark.slow
-async def test_released_turns_can_be_replaced_unless_they_have_acted(tmp_path: Path) -> None:
-    facts = unpack("0.4.0", tmp_path)
+@pytest.mark.parametrize("release", ["0.4.0", pytest.param("0.5.0", marks=pytest.mark.long)])
+async def test_released_turns_can_be_replaced_unless_they_have_acted(
+    tmp_path: Path, release: str
+) -> None:
+    facts = unpack(release, tmp_path)
     async with (
         upgraded(facts, tmp_path, "directory", False) as (client, *_),
         working(client, agent),
