@@ -12,6 +12,7 @@ import zstandard
 from agentnode import Agent, Context
 from coord.client import NotFoundError
 from coord.client.runs import inputs
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.values import inline_only
 from coord.core.history.state import Erasure
 from coord.node.history import history
@@ -69,7 +70,9 @@ async def test_a_chat_takes_at_most_five_times_its_text(turns: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("level", "is_shared"), [(10, True), (11, False)])
+@pytest.mark.parametrize(
+    ("level", "is_shared"), [(HIGHEST_LEVEL, True), (HIGHEST_LEVEL + 1, False)]
+)
 async def test_sessions_are_shared_from_the_feature_level_on(
     monkeypatch: pytest.MonkeyPatch, level: int, is_shared: bool
 ) -> None:
