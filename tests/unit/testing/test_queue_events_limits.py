@@ -169,7 +169,7 @@ async def test_events_begin_once_the_level_is_raised(monkeypatch):
         await cluster.advance(1)
         assert rows_with(cluster, "$question") == []
         cluster._replicator._highest_level = 10
-        await cluster.client.cluster.raise_level()
+        await cluster.client.cluster.raise_level(10)
         await cluster.client.queues.configure("default", events_topic="events")
         await early.signal("go")
         await ask.submit()
