@@ -9,9 +9,3 @@ lint:
   ignore: [etcd]
 breaking:
   use: [FILE]
-  # Release 0.4.0 had no package options. tests/compat/test_proto.py checks that Java's names are
-  # those that it had by default. Remove these exceptions after the next release.
-  except:
-    - FILE_SAME_GO_PACKAGE
-    - FILE_SAME_JAVA_OUTER_CLASSNAME
-    - FILE_SAME_JAVA_PACKAGE

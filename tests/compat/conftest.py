@@ -10,7 +10,7 @@ import pytest
 from coord.localcluster import LocalCluster
 from tests.compat.rolling import Start
 from tests.support.mixed_cluster import MixedCluster
-from tests.support.old_build import OLD_COMMITS, Build, extract, why_missing
+from tests.support.old_build import OLD_COMMITS, RELEASES, Build, extract, why_missing
 
 
 @pytest.fixture(scope="session")
@@ -21,7 +21,14 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Build]:
     return {commit: extract(commit, tmp_path_factory.mktemp("release")) for commit in OLD_COMMITS}
 
 
-@pytest.fixture(scope="session", params=OLD_COMMITS)
+# CI leaves out 0.3.0, whose log `test_released_data.py` replays.
+@pytest.fixture(
+    scope="session",
+    params=[
+        pytest.param(one, marks=[pytest.mark.long] * (one == RELEASES["0.3.0"]))
+        for one in OLD_COMMITS
+    ],
+)
 def old(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:
     return releases[request.param]
 

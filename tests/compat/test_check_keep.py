@@ -79,7 +79,9 @@ class Site:
             return json.loads(await self.client.tasks.result(task_id, timeout_ms=60_000))
 
 
-@pytest.mark.parametrize("commit", ["1a8ec2bd", "7790d73a"])
+@pytest.mark.parametrize(
+    "commit", ["1a8ec2bd", pytest.param("7790d73a", marks=pytest.mark.long), "c3f079b5"]
+)
 async def test_old_and_new_workers_continue_a_kept_run(releases, commit, tmp_path):
     async with local_node() as node, Client(node.address) as client:
         site = Site(node, client, tmp_path)

@@ -123,13 +123,6 @@ def test_planted_breaks_are_caught(released: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_java_keeps_the_names_of_the_last_release(released: Path, tmp_path: Path) -> None:
-    before = generate("protoc", "java", tmp_path / "before", released)
-    assert "coord/v1/Task.java" in before
-    assert before <= generate("protoc", "java", tmp_path / "now")
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("language", "file"),
     [

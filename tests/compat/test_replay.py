@@ -151,7 +151,7 @@ def values_in(machine: Machine) -> Iterator[Value]:
 
 @pytest.mark.long
 def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, old: Build) -> None:
-    """Each release's level is given a rule of a later one."""
+    """Each release's level is given a rule of a later one, or loses one of its own."""
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
     if old.level:
         change = "import coord.core.tasks.commands.match as rules; rules.CALLER_FIRST_LEVEL = 0"
@@ -159,6 +159,8 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
         change = "import coord.core.workflows.operations.start as rules; rules.EXTENSIONS_LEVEL = 0"
     if old.level >= 9:
         change = "import coord.core.tasks.declared.early as rules; rules.EARLY_LEVEL = 0"
+    if old.level >= 10:
+        change = "import coord.core.tasks.declared.early as rules; rules.EARLY_LEVEL = 99"
     start = recording.snapshots[0]
     data = str(recording.folder / str(start))
     script = f"{change}; {IMPORT_TOOL}; log_tool.main(iter(['replay', {data!r}]))"

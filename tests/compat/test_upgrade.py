@@ -40,8 +40,8 @@ MATRIX = list(product(RELEASES, ("stopped", "killed", "rolling"), (False, True),
 IN_CI = [
     ("0.1.0", "killed", False, 1),
     ("0.2.0", "killed", True, 1),
-    ("0.3.0", "killed", True, 1),
-    ("0.4.0", "rolling", True, 3),
+    ("0.4.0", "killed", True, 1),
+    ("0.5.0", "rolling", True, 3),
 ]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
@@ -258,7 +258,7 @@ async def check_every_tick_ran_once(client: Client) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("raise_level", [True, False])
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
 async def test_work_of_every_kind_survives_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], release: str, raise_level: bool
 ) -> None:

@@ -1,4 +1,4 @@
-"""A rolling upgrade from release 0.4.0, with the kinds of work in flight that it introduced.
+"""A rolling upgrade with the kinds of work in flight that release 0.4.0 introduced.
 
 The program in `live_level9/` runs as a worker and a caller of that release, and then of this build.
 All of them append their payments, tool calls and model calls to one file."""
@@ -92,16 +92,18 @@ async def check_nothing_is_parked(client: Client) -> None:
     ("old_worker", "level_raised"),
     [("killed", "before the workers"), ("drained", "after the workers"), ("drained", "never")],
 )
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
 async def test_chats_adapters_forks_and_bulk_actions_survive_a_rolling_upgrade(
     start: Start,
     releases: dict[str, Build],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
+    release: str,
     old_worker: str,
     level_raised: str,
 ) -> None:
     needs_extra("pydantic-ai", "openai-agents", "langgraph", "a2a")
-    old = releases[RELEASES["0.4.0"]]
+    old = releases[RELEASES[release]]
     install_program(old)
     nodes = start(old, True, 3)
     addresses = endpoints(nodes.cluster)
