@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import islice
@@ -13,12 +12,14 @@ from agentnode.base.services import Observation
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.replay.calls import Kind
-from agentnode.replay.changes.dry_run import DryRun
+from agentnode.replay.default.run import DefaultRun
+from agentnode.replay.dry_run import DryRun
 from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.inputs.observed import begin_observed
 from agentnode.replay.scope import current_step
+from agentnode.replay.strict.run import StrictRun
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -53,11 +54,12 @@ def distinct_steps(ctx: BaseContext) -> Iterator[None]:
     """Warn about equal calls without a key in a block that resumes at a framework's checkpoint."""
     slots = ctx._run.history.slots
     before = len(slots)
+    if isinstance(ctx._run, StrictRun):
+        ctx._run.unbind_step()
     yield
     for address in list(islice(reversed(slots), len(slots) - before)):
         if not address.named and address.counts[-1] > 1:
-            warn_once(
-                ctx,
+            ctx._run.doubt(
                 "round",
                 f"the graph called {address.identity.partition(':')[0]!r} again with equal"
                 " arguments. After a crash, a later call may get the outcome of an earlier one:"
@@ -72,7 +74,7 @@ def source_of(ctx: BaseContext) -> str:
 
 def parks_on_change(ctx: BaseContext) -> bool:
     """Return whether this is a replay that changed code would park."""
-    return ctx._run.guard is not None
+    return ctx._run.parks_on_change
 
 
 async def park(ctx: BaseContext, reason: str) -> NoReturn:
@@ -82,8 +84,8 @@ async def park(ctx: BaseContext, reason: str) -> NoReturn:
 
 def answer_for(ctx: BaseContext, is_own: Callable[[str], bool]) -> None:
     """Let a replay leave out the recorded waits with these keys or signals, because the adapter
-    holds each tool call to its decision itself."""
-    guard = ctx._run.guard
+    holds each tool call to its decision itself. A strict run leaves out nothing."""
+    guard = ctx._run.guard if isinstance(ctx._run, DefaultRun) else None
     for fact in () if guard is None else guard.past.facts.values():
         address = fact.slot.address
         fact.is_excused |= address.kind is Kind.WAIT and is_own(address.identity)
@@ -96,15 +98,12 @@ def ask_person(ctx: BaseContext, signal: str) -> None:
 
 def was_parked(ctx: BaseContext, reason: str) -> bool:
     """Return whether the run was last parked for this reason."""
-    guard = ctx._run.guard
-    note = None if guard is None else guard.past.parked
-    return note is not None and json.loads(note.outcome)["reason"] == reason
+    return ctx._run.was_parked(reason)
 
 
 def is_kept(ctx: BaseContext, reason: str) -> bool:
     """Return whether an operator has answered this reason for parking with `--keep`."""
-    guard = ctx._run.guard
-    return guard is not None and any(note["reason"] == reason for note in guard.past.keeps)
+    return ctx._run.is_kept(reason)
 
 
 def is_offline(ctx: BaseContext) -> bool:
@@ -127,6 +126,8 @@ def note_read(ctx: BaseContext, key: str) -> None:
     """Note that the adapter reads a step from `recorded_steps`, and will not call it again."""
     if isinstance(ctx._run, DryRun):
         ctx._run.read_keys.add(key)
+    if isinstance(ctx._run, StrictRun):
+        ctx._run.read_directly(key)
     if (observe := ctx._run.services.observe) is not None:
         observe(Observation(f"{Kind.STEP} {key!r}", b"", "", cleanup=False, is_read=True))
 

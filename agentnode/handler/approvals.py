@@ -26,9 +26,9 @@ from agentnode.errors import (
 from agentnode.handler.approval_content import Content
 from agentnode.replay import chat
 from agentnode.replay.calls import Call, wait_of
-from agentnode.replay.changes.rounds import STALE_APPROVAL, is_of_another_round
 from agentnode.replay.commands import command_of, perform, perform_blocking
 from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.default.changes.rounds import STALE_APPROVAL, is_of_another_round
 from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.journal import insist
 from agentnode.replay.run import Run
@@ -101,11 +101,14 @@ class Approval:
         read = partial(content.as_recorded, request.outcome)
         return await read_or_park(self._run, self._on_loop, read)
 
-    def _call(self, name: str, content: Content) -> Call:
+    def _call(self, name: str, content: Content, roles: list[str]) -> Call:
+        run, terms = self._run, [sorted(roles)] if roles and self._run.is_strict else []
         if not isinstance(content.value, bytes):
             with contextlib.suppress(PermanentError):  # only the serializer knows how to write it
-                return command_of(f"approve {name}", [content.value], None, self._origin)
-        return command_of(f"approve {name}", [content.digest], None, self._origin)
+                return command_of(
+                    run, f"approve {name}", [content.value, *terms], None, self._origin
+                )
+        return command_of(run, f"approve {name}", [content.digest, *terms], None, self._origin)
 
     async def _request(
         self, name: str, content: Content, roles: list[str], within_ms: int | None
@@ -124,8 +127,8 @@ class Approval:
             except InvalidArgumentError as error:
                 raise PermanentError(f"approval {name!r} cannot be requested: {error}") from None
 
-        run, call = self._run, self._call(name, content)
-        has_resumed, checkpoint = run.has_resumed, run.marker.checkpoint
+        run, call = self._run, self._call(name, content, roles)
+        has_resumed, checkpoint = run.has_resumed, run.checkpoint_mark
         if self._on_loop is None:
             entry = await perform(run, call, self._origin, send)
         else:

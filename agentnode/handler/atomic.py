@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from types import FunctionType, MethodType
 from typing import Any, NoReturn
@@ -16,29 +16,29 @@ from typing import Any, NoReturn
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.handler.child_handles import blocking
 from agentnode.handler.context import AsyncTaskContext, TaskContext
-from agentnode.replay.arguments import (
-    captured_mark,
-    captured_values,
+from agentnode.replay.asides import key_read_items
+from agentnode.replay.calls import Call as Call  # noqa: PLC0414
+from agentnode.replay.calls import Kind
+from agentnode.replay.commits import Commits
+from agentnode.replay.default.arguments import captured_mark, captured_values, plain_text
+from agentnode.replay.default.likeness import Likeness, all_match, likenesses
+from agentnode.replay.default.mutations import SEPARATOR, Containers
+from agentnode.replay.default.run import DefaultRun
+from agentnode.replay.functions import (
     given_values,
     inner_function,
     is_of_application,
     parameter_name,
-    plain_text,
 )
-from agentnode.replay.asides import key_read_items
-from agentnode.replay.calls import Call as Call  # noqa: PLC0414
-from agentnode.replay.calls import Kind, step_of
-from agentnode.replay.commits import Commits
-from agentnode.replay.hints import digest
 from agentnode.replay.history import Aside
 from agentnode.replay.identities import has_fields
-from agentnode.replay.likeness import Likeness, all_match, likenesses
-from agentnode.replay.matching import WAITS_LEVEL
-from agentnode.replay.mutations import SEPARATOR, Containers
+from agentnode.replay.marks import digest
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.reads import SKIPPED_EFFECT
+from agentnode.replay.retries import current_policy
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope, current_step
+from agentnode.replay.slots import WAITS_LEVEL
 
 
 def atomic_step(
@@ -55,19 +55,14 @@ def atomic_step(
     commits: an object, which is compared by identity, and a place in it."""
     ctx._check_process()
     run = ctx._run
-    origin = run.origin(function)
+    origin, policy = run.origin(function), current_policy(run)
     run.commits = commits = run.commits or Commits()
     executions: list[Execution] = []
     task: asyncio.Task[Any] | None = None
     cancels = 0
 
     def call() -> Call:
-        # Only their order would tell closures apart, and in another order they would swap keys.
-        captured = captured_mark(_captured(run, function))
-        found = step_of(function, args, kwargs, key, origin.inside + captured)
-        if found.named:
-            target = digest(f"{[*map(plain_text, given_values(found).values())]}{captured}", 12)
-            found = found._replace(target=target)
+        found = _identified(run, function, args, kwargs, key, origin.inside)
         _check_distinct(run, commits, found, origin.site, store)
         return found._replace(perform=start)
 
@@ -91,26 +86,50 @@ def atomic_step(
 
     if isinstance(ctx, TaskContext):
         with no_error_after_commit():
-            return ctx._new_call(run, call(), origin, ctx._on_loop).step()
+            return ctx._new_call(run, call(), origin, ctx._on_loop).step(policy)
 
     async def step() -> Any:
         nonlocal task, cancels
         task = asyncio.current_task()
         cancels = 0 if task is None else task.cancelling()
         with no_error_after_commit():
-            return await ctx._new_call(run, call(), origin).atomic_step(commits)
+            return await ctx._new_call(run, call(), origin).atomic_step(commits, policy)
 
     return run.to_await(step(), origin)
 
 
+def _identified(
+    run: Run,
+    function: Callable[..., Any],
+    args: Sequence[Any],
+    kwargs: Mapping[str, Any],
+    key: str | None,
+    inside: str,
+) -> Call:
+    if run.is_strict:
+        return run.step_of(function, args, kwargs, key, inside)
+    # Only their order would tell closures apart, and in another order they would swap keys.
+    captured = captured_mark(_captured(run, function))
+    found = run.step_of(function, args, kwargs, key, inside + captured)
+    if not found.named:
+        return found
+    target = digest(f"{[*map(plain_text, given_values(found).values())]}{captured}", 12)
+    return found._replace(target=target)
+
+
+def _shared(run: Run) -> Container[int]:
+    """Return the IDs of the objects that outlive the run, if its rules leave those out."""
+    return run.marker.shared if isinstance(run, DefaultRun) else ()
+
+
 def _captured(run: Run, function: object) -> dict[str, Any]:
     """Return the variables of a closure, or the object of a method if that is plain data."""
-    if run.marker.program is None:  # the handler's values cannot be told from those that outlive it
-        return {}
+    if isinstance(run, DefaultRun) and run.marker.program is None:
+        return {}  # the handler's values cannot be told from those that outlive it
     owner = getattr(inner_function(function), "__self__", None)
-    if has_fields(owner) and id(owner) not in run.marker.shared:
+    if has_fields(owner) and id(owner) not in _shared(run):
         return {"self": owner}
-    return captured_values(function, run.marker.shared)
+    return captured_values(function, _shared(run))
 
 
 def _check_distinct(
@@ -140,9 +159,9 @@ def _objects_of(run: Run, call: Call) -> list[Likeness]:
         values.append(function.__self__)
         function = function.__func__
     is_nested = type(function) is FunctionType and "<" in function.__qualname__
-    code = function.__code__ if is_nested and id(function) not in run.marker.shared else function
+    code = function.__code__ if is_nested and id(function) not in _shared(run) else function
     values += captured_values(function, ()).values()
-    return [Likeness(code), *likenesses(values, run.marker.shared)]
+    return [Likeness(code), *likenesses(values, _shared(run))]
 
 
 class Execution:
@@ -155,7 +174,7 @@ class Execution:
         run, step = ctx._run, current_step()
         assert step is not None
         self._ctx, self._run, self._is_cancelled = ctx, run, is_cancelled
-        self.call, self.claim = call, run.held.claim
+        self.call, self.claim, self._step = call, run.held.claim, step
         self.is_blocking = isinstance(ctx, TaskContext)
         if self.claim.hedged:
             raise PermanentError(
@@ -168,7 +187,7 @@ class Execution:
                 " upgrade every node, run `coord cluster level raise`, and retry the task"
             )
         if run.reads is not None:
-            run.warn_once("cached effect", f"{call} {SKIPPED_EFFECT}")
+            run.doubt("cached effect", f"{call} {SKIPPED_EFFECT}")
         slot, history = step.slot, run.history
         self.key = run.keys.key_of(slot, step.timeline)
         self._announcement = key_read_items(run, step)
@@ -182,7 +201,7 @@ class Execution:
         self.may_have_committed = run.may_have_committed(call, slot)
         self.has_committed = False
         self._given = given_values(call) | _captured(run, call.function)
-        self._containers = Containers(self._given, run.marker.shared)
+        self._containers = Containers(self._given, _shared(run))
         self._is_alone = run.branches.is_sequential
 
     def _announce_enclosing(self, step: Scope) -> None:
@@ -231,8 +250,10 @@ class Execution:
     def encode(self, value: object) -> bytes:
         """Return an outcome as it is stored. Raises PermanentError if a replay could not read it
         back."""
-        data, seen = self.call.round_trip(value)
+        data, seen = self._run.round_trip(self.call, value)
         if seen is MISMATCH:
+            if self._run.is_strict:
+                self._run.decode(self.call, data)
             data = self.call.encode(value)  # usually, this raises a more precise error
             self.call.decode(data)
         return data
@@ -240,6 +261,8 @@ class Execution:
     def check_unchanged(self) -> None:
         """Raise PermanentError if the function has changed what it was given. A crash after the
         commit would lose that change. With several branches, another one may have made it."""
+        if self._run.is_strict and self._step.given is not None:
+            self._step.given.changes(self._step.slot)
         if self._is_alone and (changed := self._containers.changed):
             raise PermanentError(
                 f"the transaction was rolled back, because {self.call} changed"

@@ -10,7 +10,7 @@ from collections.abc import (
     Iterable,
     Mapping,
 )
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from datetime import datetime
 from functools import cached_property
 from typing import Any, NoReturn, TypeVar
@@ -22,11 +22,13 @@ from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
 from agentnode.base.spending import knows_its_step
-from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
+from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.replay.asides import note_key_read
-from agentnode.replay.changes.rounds import UNCOUNTED_CHARGE
+from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
+from agentnode.replay.default.run import DefaultRun
+from agentnode.replay.retries import Retry, policy_of, retrying
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord.client import Fence
@@ -48,7 +50,8 @@ class BaseContext:
         self._held = held
         self._services = services
         self._process = os.getpid()
-        self._run = run or Run(held, services)
+        self._attempt = claim.attempt
+        self._run = run or DefaultRun(held, services)
         knows_its_step.set(True)
         self._children = Children(claim.workflow)
         self.task_id: str = claim.task_id
@@ -81,10 +84,23 @@ class BaseContext:
         """The task's labels, including those that it has inherited."""
         return self._read("labels", dict(self._held.claim.labels))
 
-    @cached_property
+    @property
     def attempt(self) -> int:
-        """1 for the first attempt."""
-        return self._read("attempt", self._held.claim.attempt, 1)
+        """1 for the first attempt. A strict run can read it only inside a step."""
+        run = self._run
+        if run.is_strict and not run.is_in_step() and run.is_in_handler:
+            run.break_with(
+                ReplayError(
+                    "the handler reads ctx.attempt outside a step, so a retry could take another"
+                    " path than the run has recorded. Read it inside a step, use ctx.logger, which"
+                    " logs it, or retry a step with ctx.retrying"
+                )
+            )
+        return self._read("attempt", self._attempt, 1)
+
+    @attempt.setter
+    def attempt(self, value: int) -> None:
+        self._attempt = value
 
     @cached_property
     def handover(self) -> Handover | None:
@@ -131,6 +147,16 @@ class BaseContext:
             )
         note_key_read(self._run, step)
         return self._run.keys.key_of(step.slot, step.timeline)
+
+    def retrying(self, retry: Retry) -> AbstractContextManager[None]:
+        """Retry the steps inside a block before the handler sees a failure: `with
+        ctx.retrying(Retry(5)):`. This includes transactions, but no effects or children.
+
+        All tries of a step have the same idempotency key. Their count survives a crash, and the
+        task suspends during a long backoff. A permanent error is not retried. Of nested steps, only
+        the innermost are retried.
+        """
+        return retrying(self._run, policy_of(retry))
 
     @property
     def checkpoint(self) -> bytes:
@@ -244,7 +270,7 @@ class BaseContext:
         if amount < 0:
             raise ValueError(f"amount must be 0 or more, not {amount}")
         self._check_process()
-        in_step = self._is_in_step()
+        in_step = self._run.is_in_step()
         if (step := current_step()) is not None:
             step.note_payment()
         if not self._held.spending.add(limit, amount, in_step=in_step):
@@ -256,9 +282,6 @@ class BaseContext:
         limit_use.note_charge(self._held, limit)
         with suppress(TaskCancelledError):
             self._tell()
-
-    def _is_in_step(self) -> bool:
-        return current_step() is not None or (self._run.has_calls and not knows_its_step.get())
 
     @property
     def draining(self) -> bool:

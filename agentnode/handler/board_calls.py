@@ -23,14 +23,14 @@ from typing import Any, Final, TypeVar
 from agentnode.base.ports import CoordError, JournalEntry, JournalState
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, WaitTimeoutError
 from agentnode.handler.messages import watched
-from agentnode.replay.arguments import target_mark
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.commands import command_of
 from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.default.arguments import target_mark
 from agentnode.replay.events import WaitOptions
-from agentnode.replay.hints import digest
 from agentnode.replay.journal import insist
+from agentnode.replay.marks import digest
 from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall, OnLoop
@@ -154,7 +154,8 @@ class BoardCalls:
         def send(call: JournalCall) -> Awaitable[JournalEntry | None]:
             return requests.record(write, call)
 
-        call = self._call("update", key, [_identity_of(change)], origin)._replace(function=change)
+        function = change if self._run.is_strict else _identity_of(change)
+        call = self._call("update", key, [function], origin)._replace(function=change)
         prepare = self._keeping_fields(origin, key, lost, self._then(read, compute))
         result = partial(update.result, (await self._command(call, origin, send, prepare)).outcome)
         value: T = await read_or_park(self._run, self._on_loop, result)
@@ -311,7 +312,9 @@ class BoardCalls:
         check_text("a board key", key)
         scope = [self._name, self._workflow_id]
         target = "" if what in _READS else target_mark([*scope, key])
-        call = command_of(f"board.{what}", [*scope, key, *arguments], None, origin, target)
+        call = command_of(
+            self._run, f"board.{what}", [*scope, key, *arguments], None, origin, target
+        )
 
         def showing_key(identity: str) -> str:
             name, _, hashed = identity.rpartition(":")

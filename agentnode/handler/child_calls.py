@@ -26,11 +26,11 @@ from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
 from agentnode.handler.child_kinds import FAILURES, ChildKind, retained
 from agentnode.replay import chat, signals
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind, step_of, wait_of
+from agentnode.replay.calls import Call, Kind, wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
-from agentnode.replay.failed_children import RETRY_CHILD_LEVEL
 from agentnode.replay.outcomes import stored
+from agentnode.replay.raised import RETRY_CHILD_LEVEL
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
@@ -174,9 +174,13 @@ class ChildCall(Generic[R]):
 
         draw.__name__ = f"child {name}"
         try:
-            return step_of(draw, [self.kind.arguments])._replace(internal=True)
+            return self._run.step_of(draw, [self.kind.arguments], {}, None, "")._replace(
+                internal=True
+            )
         except PermanentError:  # only their annotations say how to serialize them
-            return step_of(draw, [self.kind.payload])._replace(internal=True)
+            return self._run.step_of(draw, [self.kind.payload], {}, None, "")._replace(
+                internal=True
+            )
 
     def _key(self, what: str) -> str:
         self._calls[what] += 1

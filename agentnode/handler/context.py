@@ -42,10 +42,11 @@ from agentnode.handler.shared_client import SharedBlockingClient, SharedClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.batches import burst_of
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import effect_of, step_of
+from agentnode.replay.calls import effect_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.patches import patched
+from agentnode.replay.retries import Policy, current_policy
 from agentnode.replay.threads import BlockingCall
 from agentnode.replay.unawaited import ApprovalCoroutine, returns_coroutine
 from coord.client import Client, Published, TaskSpec
@@ -125,8 +126,8 @@ class AsyncTaskContext(BaseContext):
         """Run a function as a durable step, whose recorded outcome is returned when the handler
         restarts. Accepts a coroutine function, or a plain function that does not block. Concurrent
         steps finish in the same order on every replay. See `TaskContext.step`."""
-        origin = self._run.origin(function)
-        return self._run.to_await(self._step(origin, function, args, kwargs, key), origin)
+        origin, policy = self._run.origin(function), current_policy(self._run)
+        return self._run.to_await(self._step(origin, function, args, kwargs, key, policy), origin)
 
     @overload
     def once(
@@ -401,9 +402,10 @@ class AsyncTaskContext(BaseContext):
         args: Sequence[Any],
         kwargs: Mapping[str, Any],
         key: str | None,
+        policy: Policy | None,
     ) -> Any:
-        call = step_of(function, args, kwargs, key, origin.inside)
-        return await self._new_call(self._run, call, origin).step()
+        call = self._run.step_of(function, args, kwargs, key, origin.inside)
+        return await self._new_call(self._run, call, origin).step(policy)
 
     async def _once(
         self,
@@ -483,16 +485,18 @@ class TaskContext(BaseContext):
         The outcome is stored as bytes or JSON, and decoded to the function's return annotation. An
         exception that the handler catches is replayed too.
 
-        A step is identified by the function's name, its arguments and its occurrence number. Pass
-        `key` if the arguments are not plain data, or to share one outcome among repeated calls.
+        A step is identified by its name, its data and its occurrence number. The name is that of
+        the function, or `key`, which a lambda needs. Under the default rules, a `key` also replaces
+        the data, so repeated calls share one outcome.
 
-        Raises StepRunningError if another thread is running the same step, and ReplayError if the
-        handler diverges from its recorded history.
+        Raises ReplayError for a step that could not be replayed. Under the default rules, raises
+        StepRunningError if another thread is running the same step.
         """
         self._check_process()
         origin = self._run.origin(function)
-        call = step_of(function, args, kwargs, key, origin.inside)
-        value: _T = self._new_call(self._run, call, origin, self._on_loop).step()
+        call = self._run.step_of(function, args, kwargs, key, origin.inside)
+        policy = current_policy(self._run)
+        value: _T = self._new_call(self._run, call, origin, self._on_loop).step(policy)
         return value
 
     @overload

@@ -22,9 +22,10 @@ from typing import Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import ReplayError, TaskCancelledError
-from agentnode.replay import flow
 from agentnode.replay.calls import Kind
-from agentnode.replay.hints import differ_in_unchanged_code
+from agentnode.replay.default import flow
+from agentnode.replay.default.hints import differ_in_unchanged_code
+from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.journal import Written
 from agentnode.replay.marks import checkpoint_mark
 from agentnode.replay.run import Run
@@ -151,7 +152,7 @@ class _ReplayedDeliveries(Deliveries):
         """Return whether the handler skips a recorded fetch. It still makes one that the same line
         has made once, outside the loop that saves checkpoints."""
         run = self._run
-        if not (run.has_resumed and self._is_earlier(entry)):
+        if not (isinstance(run, DefaultRun) and run.has_resumed and self._is_earlier(entry)):
             return False
         site, stack = _decode(entry.outcome)[2][1], flow.stack_of(run.branches, self._thread)
         is_elsewhere = differ_in_unchanged_code(site, flow.site_of(stack))
@@ -191,7 +192,7 @@ class _ReplayedDeliveries(Deliveries):
             batch for batch in progress.unrecorded if any(one.offset in held for one in batch[0])
         ]
         site = flow.site_of(flow.stack_of(self._run.branches, self._thread))
-        place = json.dumps([self._run.marker.checkpoint, site]).encode()
+        place = json.dumps([self._run.checkpoint_mark, site]).encode()
         progress.unrecorded, progress.unsettled = [*kept, (list(found), place)], held | offsets
         self._run.before_call = self._record
 

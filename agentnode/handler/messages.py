@@ -37,11 +37,11 @@ from agentnode.errors import (
     check_retry_ms,
 )
 from agentnode.replay import signals
-from agentnode.replay.arguments import target_mark
 from agentnode.replay.batches import Burst, collect
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commands import command_of, perform, perform_blocking
+from agentnode.replay.default.arguments import target_mark
 from agentnode.replay.events import WaitOptions
 from agentnode.replay.generated import read_stably
 from agentnode.replay.run import Run, Send
@@ -235,7 +235,7 @@ class Messages:
             return await MessageCalls(self._run.services.client()).reply(call, *at, data)
 
         entry = await self._perform(
-            command_of("reply", at, None, self._origin, target_mark(at)), send
+            command_of(self._run, "reply", at, None, self._origin, target_mark(at)), send
         )
         return bool(json.loads(entry.detail)["delivered"])
 
@@ -249,9 +249,9 @@ class Messages:
         target = target_mark([given.get(one) for one in ("mailbox", "group", "topic")], data)
         try:
             identity = digest if isinstance(value, bytes) else value
-            call = command_of(name, [given, identity], key, self._origin, target)
+            call = command_of(self._run, name, [given, identity], key, self._origin, target)
         except PermanentError:  # only the serializer knows how to write it
-            call = command_of(name, [given, digest], key, self._origin, target)
+            call = command_of(self._run, name, [given, digest], key, self._origin, target)
         sender = {SENDER: self._own} if self._own else {}
         headers = {**message_headers(self._run.held), **sender, **given.pop("headers", {})}
         baggage = self._run.held.claim.baggage

@@ -16,7 +16,7 @@ from agentnode.base.tracing import note_model_call
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.charging import warn_uncounted
-from agentnode.replay.changes.rounds import UNCOUNTED_CHARGE
+from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.scope import current_step
 from coord.client.journal_types import split_key
 from coord.common import clock
@@ -159,7 +159,7 @@ def record_model_call(
     Outside a step, it counts once per attempt. Without a `latency_ms`, it is taken to have begun
     with its step, or when the step's previous call ended."""
     ctx._check_process()
-    origin, in_step, run = _Origin(ctx), ctx._is_in_step(), ctx._run
+    origin, in_step, run = _Origin(ctx), ctx._run.is_in_step(), ctx._run
     if origin.step is not None:
         call = {"latency_ms": round((clock.now_s() - origin.step.timed_from_s) * 1000), **call}
     if charges and run.has_resumed and run.journal.inherited and not in_step:

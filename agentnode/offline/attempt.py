@@ -12,11 +12,14 @@ from typing import Any, Final
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite
+from agentnode.base.services import ContextServices
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.registry import Handler
+from agentnode.handler.rules import application_of, shows_strict_rules
 from agentnode.replay.calls import Call
-from agentnode.replay.changes.dry_run import DryRun
+from agentnode.replay.default.dry_run import DefaultDryRun
 from agentnode.replay.inputs.capture import input_of
+from agentnode.replay.strict.dry_run import StrictDryRun
 from agentnode.runners.in_process import check_input, run_handler
 from agentnode.sdk.local import local_services
 from coord.client import Client, Credentials
@@ -35,7 +38,7 @@ class Attempt:
     """How far an attempt got. It has no `outcome` if only its input was read. An `obstacle` says
     why it may have gone differently on a worker."""
 
-    run: DryRun
+    run: DefaultDryRun | StrictDryRun
     outcome: Outcome | None = None
     obstacle: str = ""
 
@@ -78,8 +81,7 @@ async def attempt(
     # The run's background work inherits this context, and tolerates that its writes are refused.
     context = contextvars.copy_context()
     context.run(on_refused_write.set, lambda: None)
-    new_run = functools.partial(DryRun, state=recording.state, is_from_file=recording.is_from_file)
-    made = Attempt(context.run(new_run, held, services, handler.source, previews=previews))
+    made = Attempt(context.run(_new_run, handler, held, services, recording, previews))
     if not previews and any(one.input for one in recording.journal):
         made.run.describe = functools.partial(_input_of, handler)
     task = asyncio.create_task(_run(handler, made, previews))
@@ -99,6 +101,24 @@ async def attempt(
     if recording.lacks_baggage and handler.middleware:
         _blame_baggage(made)
     return made
+
+
+def _new_run(
+    handler: Handler,
+    held: HeldTask,
+    services: ContextServices,
+    recording: Recording,
+    previews: bool,
+) -> DefaultDryRun | StrictDryRun:
+    is_strict = shows_strict_rules(recording.claim)
+    rules: type[DefaultDryRun | StrictDryRun] = DefaultDryRun
+    options = [handler.source]
+    if handler.strict if is_strict is None else is_strict:
+        rules, options = StrictDryRun, [str(handler.source), application_of(handler.function)]
+    state, is_from_file = recording.state, recording.is_from_file
+    return rules(
+        held, services, *options, previews=previews, state=state, is_from_file=is_from_file
+    )
 
 
 def _blame_baggage(made: Attempt) -> None:

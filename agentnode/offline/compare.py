@@ -15,9 +15,11 @@ from agentnode.offline.diffs import diff_of, value_in
 from agentnode.offline.leftovers import not_replayed
 from agentnode.offline.preview import no_handler
 from agentnode.replay.calls import Kind
-from agentnode.replay.changes.dry_run import DryRun, Made
-from agentnode.replay.changes.facts import function_of
+from agentnode.replay.default.changes.facts import function_of
+from agentnode.replay.default.dry_run import DefaultDryRun
+from agentnode.replay.dry_run import DryRun, Made
 from agentnode.replay.slots import address_in
+from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.recordings import Recording, RecordingError, not_kept
@@ -68,6 +70,8 @@ async def compare(registry: Registry, recording: Recording, client: Client | Non
 
 
 def _lacks_detail(made: Made, run: DryRun) -> bool:
+    if not isinstance(run, DefaultDryRun):
+        return False  # strict runs came after that release
     if run.guard is not None and made.slot.scope in run.guard.past.key_reads:
         return False  # it is a commitment, but no command
     entry, is_command = run.entry_of(made.slot), made.visit is not None and made.visit.commits
@@ -131,6 +135,8 @@ class _Comparison:
     def _parking(self) -> Difference | None:
         if not isinstance(self._outcome, Unhandled):
             return None
+        if isinstance(self._run, StrictDryRun):
+            return self._strict_parking(self._run, self._outcome.reason)
         guard, reason = self._run.guard, self._outcome.reason
         change = guard and guard.change
         if not change or change.first is None:
@@ -141,6 +147,14 @@ class _Comparison:
         made = next(one for one in self._run.made if one.visit is visit)
         entry = (fact or change.first).entry
         return Difference(reason, entry.number, self._diff(made, entry))
+
+    def _strict_parking(self, run: StrictDryRun, reason: str) -> Difference:
+        if run.change is None or (first := run.change.first) is None:
+            return Difference(reason)
+        visit = run.change.difference and run.change.difference.call
+        made = next((one for one in run.made if one.visit is visit), None)
+        entry = next((one for one in self._recording.journal if one.number == first.number), None)
+        return Difference(reason, first.number, self._diff(made, entry) if made and entry else ())
 
     def _new_call(self) -> Difference | None:
         new = self._run.unrecorded

@@ -20,9 +20,11 @@ import pydantic
 
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.changes.dry_run import DryRun, Made
-from agentnode.replay.changes.past import Past
+from agentnode.replay.default.changes.past import Past
+from agentnode.replay.default.dry_run import DefaultDryRun
+from agentnode.replay.dry_run import DryRun, Made
 from agentnode.replay.slots import address_in
+from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client.journal_types import is_discarded
 from coord.client.runs.recordings import Recording
 
@@ -32,9 +34,13 @@ Taken = Sequence[tuple[Made, JournalEntry]]
 
 
 def not_replayed(
-    run: DryRun, recording: Recording, replayed: Taken
+    run: DefaultDryRun | StrictDryRun, recording: Recording, replayed: Taken
 ) -> Iterator[tuple[JournalEntry, bool]]:
     """Yield the outcomes on the run's path that no call took, and whether one should have."""
+    if isinstance(run, StrictDryRun):
+        numbers = {one.number for one in run.unreached() if one.has_outcome}
+        yield from ((one, True) for one in recording.journal if one.number in numbers)
+        return
     history = run.history
     entries = [one for one in recording.journal if not is_discarded(one)]
     past = run.guard.past if run.guard else Past(entries, history, recording.claim)

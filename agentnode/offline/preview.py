@@ -8,8 +8,8 @@ from agentnode.base.outcome import Failed, Unhandled
 from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.replay.calls import Kind
-from agentnode.replay.changes import parking
-from agentnode.replay.changes.dry_run import DryRun
+from agentnode.replay.dry_run import DryRun
+from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
 from coord.client.runs.recordings import Recording
 
@@ -46,7 +46,7 @@ def _judged(made: Attempt) -> Preview:
     if made.obstacle:
         return Preview("undecided", made.obstacle)
     if isinstance(outcome, Unhandled):
-        return Preview("parked", outcome.reason, _note_of(run))
+        return Preview("parked", outcome.reason, run.note_of())
     if run.may_park or (run.unrecorded and not run.is_suspended):
         return Preview("undecided", _why_undecided(run))
     if isinstance(outcome, Failed):
@@ -55,13 +55,11 @@ def _judged(made: Attempt) -> Preview:
     return Preview("undecided" if doubt else "continue", doubt)
 
 
-def _note_of(run: DryRun) -> dict[str, Any] | None:
-    if run.guard is None or run.guard.change is None:
-        return None
-    return parking.note_of(run.guard.change, run.guard.past, run.history, run.source)
-
-
 def _why_undecided(run: DryRun) -> str:
+    if isinstance(run, StrictDryRun):
+        if (one := next(filter(run.encloses_records, run.unrecorded), None)) is not None:
+            return f"{one} has not finished, and only running it shows whether it repeats its calls"
+        return f"{next(run.unreached(), 'a record')} is unreached while an unrecorded call is open"
     for one in run.unrecorded:
         if one.visit is not None and one.visit.rivals:
             return (

@@ -1,5 +1,6 @@
-"""Durable calls: a handler that restarts observes what it observed before (docs/guides/steps.md).
+"""Durable calls: a handler that restarts observes what it observed before.
 
-`calls` identifies a call and `history` finds it in the journal. `coroutines` runs or replays it.
-`order` releases outcomes one at a time in journal order, in the first run and in every later one.
+The modules here are shared by both sets of rules: the journal, the order of outcomes, waits and
+writes. `strict` and `default` decide which record a call gets, and when a run parks. See
+docs/internals/replay.md.
 """

@@ -1,8 +1,8 @@
 """The identity of a durable call.
 
-A call is identified by its key, if it has one. Otherwise its identity consists of the enclosing
-step, the name of the function and a hash of the arguments, so the code around it may change between
-two attempts. Calls of one identity are told apart by a count and by `hints`."""
+Under the default rules, a call is identified by its key, if it has one. Otherwise its identity
+consists of the enclosing step, the name of the function and a hash of the arguments. Calls of one
+identity are told apart by a count and by `hints`. See also `agentnode.replay.strict.identity`."""
 
 from __future__ import annotations
 
@@ -65,6 +65,9 @@ class Call(NamedTuple):
     generated: Sequence[tuple[Any, str]] = ()  # those fields, each with its model
     target: str = ""  # see `arguments.target_mark`; of an atomic step with a key, its plain data
     perform: Callable[[Call], Any] | None = None  # of an atomic step: see `handler.atomic`
+    duration_ms: int | None = None  # of the handler's own sleep
+    data: Any = None  # in a strict run: see `agentnode.replay.strict.data`
+    retry: Any = None  # the policy of a step inside `ctx.retrying`
 
     @property
     def span_name(self) -> str:
@@ -77,7 +80,7 @@ class Call(NamedTuple):
         return self.identity if self.named and (is_own or name == "<lambda>") else name
 
     def __str__(self) -> str:
-        unhashed = self.named or self.kind is Kind.WAIT
+        unhashed = self.named or (self.kind is Kind.WAIT and self.data is None)
         return f"{self.kind} {self.identity if unhashed else self.identity.rpartition(':')[0]!r}"
 
     def invoke(self) -> Any:

@@ -11,14 +11,14 @@ from typing import Any
 
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, step_of
+from agentnode.replay.calls import Call
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.run import Run, Send
 from agentnode.replay.threads import BlockingCall, OnLoop
 
 
 def command_of(
-    name: str, arguments: Sequence[Any], key: str | None, origin: Origin, target: str = ""
+    run: Run, name: str, arguments: Sequence[Any], key: str | None, origin: Origin, target: str = ""
 ) -> Call:
     """Return the call of a command. Without a `key`, its name and its plain arguments identify
     it. `target` is its `arguments.target_mark`."""
@@ -27,7 +27,7 @@ def command_of(
         raise NotImplementedError  # it only lends its name to the journal and to traces
 
     command.__name__ = name
-    return step_of(command, arguments, {}, key, origin.inside)._replace(target=target)
+    return run.step_of(command, arguments, {}, key, origin.inside)._replace(target=target)
 
 
 async def perform(run: Run, call: Call, origin: Origin, send: Send) -> JournalEntry:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Branch
 from agentnode.replay.calls import Call
-from agentnode.replay.likeness import Likeness
 from agentnode.replay.scope import Scope
 from agentnode.replay.timeouts import Timer
 
@@ -22,7 +22,7 @@ class Commits:
 
     def __init__(self) -> None:
         self.enclosing: set[str] = set()  # the steps in which an atomic one has returned
-        self.objects: dict[tuple[str, str], tuple[str, list[Likeness]]] = {}  # of the first calls
+        self.objects: dict[tuple[str, str], tuple[str, list[Any]]] = {}  # of the first calls
         self.stale: list[str] = []  # the keys of the cancellations that the retry must not replay
         # For each open step, a future that ends with it, and the timeouts of its ancestors.
         self.open: dict[asyncio.Future[None], Callable[[], Mapping[str, Timer]]] = {}

@@ -8,9 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import json
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, Final
+from typing import Any
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import (
@@ -21,34 +20,24 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from agentnode.replay import timeouts
-from agentnode.replay.asides import (
-    Given,
-    before_call,
-    given_to,
-    keep_unread,
-    recorded_changes,
-    unread_value,
-)
+from agentnode.replay.asides import keep_unread, unread_value
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.commits import Commits, hidden_commit
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.history import Aside
 from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Written, is_without_journal
-from agentnode.replay.matching import Request
 from agentnode.replay.order import Turn
 from agentnode.replay.outcomes import MISMATCH
-from agentnode.replay.run import Run, Send
-from agentnode.replay.scope import Scope
+from agentnode.replay.retries import Policy, Tries
+from agentnode.replay.run import Run, Send, Visit
+from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Note, Recorded, Slot
-from agentnode.replay.unreadable import read_recorded
+from agentnode.replay.unreadable import keep_fields, read_recorded
 from agentnode.replay.waits import Pending
 from coord.client.shielding import shielded
-
-_PATIENCE_S: Final = 1.0  # for a recorded cancellation, on top of the time that it took before
 
 Prepare = Callable[[], Awaitable[object]]
 """A part of a call that is not recorded. Its exception is that of the call."""
@@ -64,25 +53,30 @@ class DurableCall:
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
         self._given: Given | None = None  # likewise, if it gets anything that it can change
-        self._request: Request | None = None
+        self._request: object = None  # see `Run.begin`
+        self._visit: Visit | None = None
+        self._scope_of_try: Scope | None = None
+        self._policy: Policy | None = None
         self._turn = Turn()
         self._is_replayed = False
         self._outcome = b""
         self._commits = call.kind is Kind.EFFECT
         self._pending: Pending | None = None
         self._timeouts_at_start: dict[str, timeouts.Timer] = {}
+        self._timers: dict[str, timeouts.Timer] = {}  # at its cancellation
         self._expired_at_start: list[str] = []
 
-    def step(self) -> Coroutine[Any, Any, Any]:
-        """Return the outcome of a step."""
+    def step(self, policy: Policy | None = None) -> Coroutine[Any, Any, Any]:
+        """Return the outcome of a step, which is tried as often as the policy allows."""
+        self._policy = policy
         return self._observe(self._decode, self._run_step)
 
-    async def atomic_step(self, commits: Commits) -> Any:
+    async def atomic_step(self, commits: Commits, policy: Policy | None) -> Any:
         """Do the same for an atomic step, and report it to `commits`."""
         ended = asyncio.get_running_loop().create_future()
         commits.open[ended] = lambda: self._outer_timeouts
         try:
-            value = await self.step()
+            value = await self.step(policy)
         finally:
             del commits.open[ended]
             ended.cancel()
@@ -139,8 +133,7 @@ class DurableCall:
         if run.held_back is not None:
             await run.held_back.wait()
         run.check()
-        call = self._call
-        self._call = run.identify(call) if call.named or call.former else call
+        self._call = run.identify(self._call)
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
         self._branch = run.branches.of(task) if run.order.is_open else None
@@ -151,22 +144,23 @@ class DurableCall:
         found, visit = run.begin(self._call, self._origin), None
         try:
             self._slot = found if isinstance(found, Slot) else await self._choose(found)
-            visit = run.enter(self._call, self._slot, self._origin, self._commits)
-            if visit is not None:
+            visit = self._visit = run.enter(self._call, self._slot, self._origin, self._commits)
+            if visit is not None and run.must_admit(visit):
                 await self._admit(visit)
             if self._slot.cancelled:
-                await self._expect_cancellation()
-            if self._slot.hints or self._call.generated:
-                self._write_asides()
+                await run.expect_cancellation(self._call, self._slot, self._origin, self._branch)
+            is_command = self._commits and self._call.kind is Kind.STEP
+            if items := run.items_before(self._call, self._slot, is_command=is_command):
+                run.journal.submit(items, lambda _: None)  # the call's write reports a failure
             recorded = self._slot.failure or run.history.outcome(self._slot)
             perform = perform if run.services.hold is None else self._never
             work = perform() if recorded is None else self._replay(recorded, read)
-            value = await (work if visit is None else self._confirmed(visit, work))
+            value = await (work if visit is None or run.is_strict else self._confirmed(visit, work))
             run.leave(self._call, self._slot, self._commits)
         except BaseException as error:
             if isinstance(error, asyncio.CancelledError):
-                if visit is not None and visit.rivals and run.guard and run.is_recording:
-                    await run.guard.confirm(visit, None)
+                if visit is not None and run.must_confirm(visit, is_cancelled=True):
+                    await run.confirm(visit, None)
                 await self._cancelled(error)
             if run.is_recording and not isinstance(error, GeneratorExit):
                 run.observe(self._call, self._origin, error)
@@ -185,11 +179,6 @@ class DurableCall:
         timers = self._timeouts_at_start.items()
         return {at: one for at, one in timers if at not in self._expired_at_start}
 
-    def _write_asides(self) -> None:
-        is_command = self._commits and self._call.kind is Kind.STEP
-        if items := before_call(self._run, self._call, self._slot, is_command=is_command):
-            self._run.journal.submit(items, lambda _: None)  # the call's write reports a failure
-
     async def _never(self) -> Any:
         assert self._run.services.hold is not None
         return await self._run.services.hold(self._slot)
@@ -197,17 +186,16 @@ class DurableCall:
     def _warn_of_unrecorded_timeout(self) -> None:
         expired = [one for one in self._timeouts_at_start.values() if one.expired()]
         if len(expired) > len(self._expired_at_start) and not self._was_cancelled:
-            self._run.warn_once("timeout", f"{self._call} {timeouts.UNRECORDED}")
+            self._run.doubt("timeout", f"{self._call} {timeouts.UNRECORDED}")
 
     async def _admit(self, visit: Visit) -> None:
-        guard = self._run.guard
-        if guard is not None and guard.must_admit(visit):
-            try:
-                await guard.admit(visit)
-            except asyncio.CancelledError:
-                if not self._defers_cancellation():
-                    raise
+        try:
+            await self._run.admit(visit)
+        except asyncio.CancelledError:
             self._slot = visit.slot
+            if self._run.is_strict or not self._defers_cancellation():
+                raise
+        self._slot = visit.slot
 
     def _defers_cancellation(self) -> bool:
         """Return whether an atomic step that is cancelled before it starts must continue, because
@@ -220,19 +208,18 @@ class DurableCall:
         return bool(is_known) and self._slot.failure is None
 
     async def _confirmed(self, visit: Visit, work: Awaitable[Any]) -> Any:
-        guard = self._run.guard
-        assert guard is not None
+        run = self._run
         try:
             value = await work
         except Exception:
-            if guard.must_confirm(visit):
-                await guard.confirm(visit, None, has_failed=True)
+            if run.must_confirm(visit):
+                await run.confirm(visit, None, has_failed=True)
             raise
-        if guard.must_confirm(visit):
-            await guard.confirm(visit, self._outcome)
+        if run.must_confirm(visit):
+            await run.confirm(visit, self._outcome)
         return value
 
-    async def _choose(self, request: Request) -> Slot:
+    async def _choose(self, request: object) -> Slot:
         self._request = request
         if self._run.order.is_open and not self._run.branches.alone:
             self._run.order.when_quiet(self._turn.finish)
@@ -262,11 +249,14 @@ class DurableCall:
         else:
             await self._await_turn(recorded.position)
         self._outcome = recorded.entry.outcome
-        return await read_recorded(run, self._origin, recorded.entry, read)
+        value = await read_recorded(run, self._origin, recorded.entry, read)
+        if self._call.returns is not Any:
+            await keep_fields(run, self._origin, self._call, recorded.entry, self._call.returns)
+        return value
 
     async def _replay_changes(self, recorded: Recorded) -> None:
         """Wait for the turn of an outcome, and change the step's arguments as it did."""
-        changes = recorded_changes(self._run, self._call, self._slot, recorded.entry)
+        changes = self._run.recorded_changes(self._call, self._slot, recorded.entry)
         await self._await_turn(recorded.position)
         if changes is not None and (problem := changes()):
             await self._run.refuse(self._origin, problem)
@@ -324,36 +314,54 @@ class DurableCall:
     # ---- steps and effects
 
     def _decode(self, entry: JournalEntry) -> Any:
-        return self._call.decode(entry.outcome)
+        return self._run.decode(self._call, entry.outcome)
 
     async def _invoke(self) -> Any:
-        with Scope(self._run, self._call, self._slot):
+        with Scope(self._run, self._call, self._slot, given := self._given) as scope:
+            self._scope_of_try = scope
             expose = self._run.services.expose
             call = self._call if expose is None else expose(self._call)
             value = asyncio.to_thread(call.invoke) if call.in_thread else call.invoke()
-            value = await value if inspect.isawaitable(value) else value
+            if inspect.isawaitable(value):
+                value = await (value if given is None else given.watched(value))
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
             raise error
+        self._run.returned(self._slot)
         return value
+
+    async def _try(self, policy: Policy) -> Any:
+        tries = Tries(self._run, self._slot, policy)
+        while True:
+            await tries.pause(self._has_timeout)
+            self._scope_of_try = None
+            if self._run.is_strict:  # other branches may have changed its data meanwhile
+                self._given = self._run.given_to(self._call, self._slot)
+            try:
+                return await self._invoke()
+            except Exception as error:
+                if self._was_cancelled or not tries.allow(error, self._scope_of_try, self._given):
+                    raise
+            await tries.record()
 
     async def _run_step(self) -> Any:
         run, slot, inputs = self._run, self._slot, self._run.journal.inputs
         self._input = inputs.capture(self._call)
-        self._given = given_to(run, self._call)
+        self._given = run.given_to(self._call, slot)
         value = unread_value(run, self._call, slot) if run.history.asides else MISMATCH
         try:
-            value = await self._invoke() if value is MISMATCH else value
+            if value is MISMATCH:
+                value = await (self._invoke() if self._policy is None else self._try(self._policy))
         except BaseException as error:
             await self._failed(error)
             raise
         if was_cancelled := self._was_cancelled:
             run.held.check_cut_short()
         changes = self._given.changes(self._slot) if self._given else ()
-        outcome, value = self._call.round_trip(value)
+        outcome, value = run.outcome_of(self._call, value)
         if value is MISMATCH:
             await keep_unread(run, slot, outcome, changes)
-            return self._call.decode(outcome)  # this raises the error
-        marks = run.marker.entry_marks(self._call, slot) if slot.hints or slot.is_paid else ""
+            return run.decode(self._call, outcome)  # this raises the error
+        marks = run.entry_marks(self._call, slot)
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
         item = item if self._input is None else inputs.attach(item, self._input)
         is_plain = not (was_cancelled or changes or self._call.perform)
@@ -417,7 +425,7 @@ class DurableCall:
             announced = await self._announce(repeatable)
             if isinstance(announced, bytes):
                 return await self._ended_earlier(announced)
-            self._given = given_to(self._run, self._call)
+            self._given = self._run.given_to(self._call, self._slot)
             value = await self._act(announced)
         except BaseException as error:
             await self._failed(error)
@@ -426,13 +434,14 @@ class DurableCall:
             self._run.running_effects.remove(ended)
             ended.set_result(None)
         changes = self._given.changes(self._slot) if self._given else ()
-        self._outcome, value = effects.outcome_of(self._call, value)
+        self._outcome, value = self._run.outcome_of(self._call, value)
         if announced.intent is not None:
             await shielded(effects.finish_in_ledger(announced.intent, self._outcome))
         else:
             items = effects.ending(announced, self._slot, self._outcome)
             await self._submit_outcome([*changes, *items], self._succeeded).wait()
-        return self._call.decode(self._outcome) if value is MISMATCH else value
+        self._run.check_mistakes()
+        return self._run.decode(self._call, self._outcome) if value is MISMATCH else value
 
     async def _ended_earlier(self, outcome: bytes) -> Any:
         """Return an outcome that the history did not have, and give it a position."""
@@ -456,7 +465,7 @@ class DurableCall:
         effects, start = self._run.effects, self._run.journal.start
         given, marks = (
             effects.capture(self._call),
-            self._run.marker.entry_marks(self._call, self._slot),
+            self._run.entry_marks(self._call, self._slot),
         )
         begun = start(effects.begin(self._call, given, repeatable=repeatable, marks=marks))
         try:
@@ -542,6 +551,9 @@ class DurableCall:
             return
         self._resolve()
         slot = self._slot
+        if run.is_strict and self._given is not None and self._call.kind is Kind.STEP:
+            self._given.changes(slot)
+        await run.admit_cancellation(self._visit, self._origin, self._expired, slot)
         if slot.cancelled and slot.failure is not None:
             run.replay_output(slot)
             self._turn = Turn()
@@ -549,28 +561,29 @@ class DurableCall:
             await self._hold(self._turn)
             run.replayed(position)
         else:
-            await self._check_race()
             await self._record_cancellation()
         run.raising(slot, error)
 
-    async def _check_race(self) -> None:
-        if self._run.guard is not None:
-            await self._run.guard.check_race(self._origin)
-
-    async def _record_cancellation(self) -> None:
-        run, is_wait = self._run, self._call.kind is Kind.WAIT
-        expired: list[str] = []
+    async def _expired(self) -> list[str]:
+        """Return the names of the call's timeouts that have expired."""
         looked = Turn()
 
         def look() -> None:  # the task must be suspended for this
-            expired.extend(at for at, one in self._timeouts().items() if one.expired())
+            self._timers = self._timeouts()
+            expired.extend(at for at, one in self._timers.items() if one.expired())
             looked.finish()
 
+        expired: list[str] = []
+        asyncio.get_running_loop().call_soon(look)
+        await self._hold(looked)
+        return expired
+
+    async def _record_cancellation(self) -> None:
+        run, is_wait = self._run, self._call.kind is Kind.WAIT
         if is_wait:
             run.waits.cancelling += 1
         try:
-            asyncio.get_running_loop().call_soon(look)
-            await self._hold(looked)
+            expired = await self._expired()
             if run.has_ended:
                 return  # it would come after the entry that drops the attempt's cancellations
             if self._is_replayed and self._has_timed_out(expired):
@@ -584,6 +597,8 @@ class DurableCall:
             if self._encloses_commit and self._has_timed_out(expired):
                 run.break_with(hidden_commit(f"{self._call}, whose transaction may have committed"))
             content = {"timeouts": sorted(set(expired)), "after_ms": run.elapsed_ms}
+            timers = [*self._timers, *self._timeouts_at_start]
+            content |= run.describe_cancellation(self._slot, timers, expired)
             item = run.failure(self._slot, Note.CANCELLED, content)
             item = run.journal.inputs.attach(item, self._input)
             if run.commits is not None:
@@ -613,49 +628,3 @@ class DurableCall:
                 await turn.wait()
         if isinstance(turn.error, PermanentError):
             raise turn.error
-
-    async def _expect_cancellation(self) -> None:
-        """Block until the handler cancels the call, as it did before. Return only if it does not,
-        and an attempt has failed since: then the call may run."""
-        run, slot = self._run, self._slot
-        assert slot.failure is not None
-        position, entry = slot.failure
-        record, may_run = json.loads(entry.outcome), position < run.history.last_failed_attempt
-        turn = self._turn = Turn()
-        overdue: list[asyncio.TimerHandle] = []
-
-        def is_next() -> None:
-            timers = self._timeouts()
-            fired = [timers[name] for name in record["timeouts"] if name in timers]
-            for timer in fired:
-                if not timeouts.expire(timer, run.branches):
-                    run.warn_once("deadline", f"{self._call} {timeouts.REPEATED}")
-            if may_run and not fired and not timeouts.has_sleeping_task(run.branches):
-                run.order.activity()
-                turn.finish()
-            elif not timers:
-                patience_s = _PATIENCE_S + 1.5 * record["after_ms"] / 1_000
-                overdue.append(asyncio.get_running_loop().call_later(patience_s, turn.finish))
-
-        if run.order.is_open:
-            turn.blocked = is_next
-            run.order.add(turn, position)
-            try:
-                await turn.wait()
-            finally:
-                for timer in overdue:
-                    timer.cancel()
-                run.order.resume()
-        if not may_run:
-            await self._check_race()
-            run.break_with(
-                ReplayError(
-                    f"the handler cancelled {self._call} before, but now waits for it. Keep the"
-                    " timeout or race around it while old tasks run, or give the call a new key="
-                )
-            )
-        run.history.drop(slot)
-        if self._call.kind is Kind.WAIT:
-            run.history.reclaim_signal(slot)
-        # The call keeps its place in the order, so it does not wait for this write.
-        run.journal.submit([run.dropping([entry.stored_key], attempt_failed=False)], lambda _: None)

@@ -100,14 +100,6 @@ class Effects:
         self._allowed.add(key)
         return announced
 
-    @staticmethod
-    def outcome_of(call: Call, value: object) -> tuple[bytes, object]:
-        """Do the same as `Call.round_trip`, with an error that says that the effect happened."""
-        try:
-            return call.round_trip(value)
-        except PermanentError as error:
-            raise PermanentError(f"the effect took place, but {error}") from None
-
     def ending(self, announced: Announced, slot: Slot, outcome: bytes) -> list[JournalWrite]:
         """Return the items that record an outcome. The effect's entry keeps the number of its
         announcement, so a note marks the end if other entries have come in between."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from agentnode.base.ports import Handover, JournalEntry, JournalState, JournalWrite
 from agentnode.replay.calls import Kind
-from agentnode.replay.hints import digest
+from agentnode.replay.marks import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
 from coord.client.journal_types import (
     ACTED_ON,
@@ -31,7 +31,9 @@ CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribu
 GENERATED_KEY: Final = f"generated defaults{HINT_MARK}generated;"
 PATCH_HINT: Final = "patched;"
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
+BACKOFF_KEY: Final = f"backoff{HINT_MARK}backoff;"  # see `agentnode.replay.retries`
 DROP_KEY: Final = f"failures dropped{HINT_MARK}drop;"
+_NO_CALLS: Final = (UNOBSERVED_KEY, KEY_READ, CONTEXT_READ, BACKOFF_KEY)
 _RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
 _INHERITED: Final = f" result{HINT_MARK}inherited;"  # likewise
 _OUTCOMES: Final = {
@@ -44,6 +46,11 @@ _MAX_RAISED_CHARS: Final = 200
 _UNFINISHED: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_NOT_DONE)
 
 
+def aside_key(subject: str, what: str, number: int) -> str:
+    """Return the key of an aside."""
+    return f"{ASIDE_KEY}{subject}: {what} {number}{HINT_MARK}{OBSERVED_HINT}"
+
+
 class Aside(StrEnum):
     """What an aside says about a call: see `ASIDE_KEY`."""
 
@@ -53,11 +60,11 @@ class Aside(StrEnum):
     ENCLOSES = "encloses"  # a step has started an atomic one, which its failure does not undo
     UNREAD = "unread"  # the value of a step, which did not match its annotation
     GENERATED = "generated"  # the values of `Call.generated`
-    CHANGES = "changes"  # see `agentnode.replay.mutations`
+    CHANGES = "changes"  # see `agentnode.replay.default.mutations`
 
     def key(self, slot: Slot, token: int = 0) -> str:
         """Return the key of its entry. The changes of a step belong to one fencing `token`."""
-        return f"{ASIDE_KEY}{slot.scope}: {self} {token}{HINT_MARK}{OBSERVED_HINT}"
+        return aside_key(slot.scope, self, token)
 
     def describes(self, entry: JournalEntry) -> bool:
         """Return whether an entry is an aside of this kind, without a token."""
@@ -102,9 +109,10 @@ def _effects_that_ended_late(entries: Sequence[JournalEntry]) -> set[str]:
 
 
 class History:
-    """An index of the journal."""
+    """An index of the journal. If it `is_exact`, an entry drops only the failures that it lists."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_exact: bool = False) -> None:
+        self._is_exact = is_exact
         self.outcomes: dict[tuple[Kind, str], Recorded] = {}
         self.slots: dict[Address, Slot] = {}
         self.addresses: dict[str, tuple[Address, Note] | None] = {}  # the keys parsed so far
@@ -117,7 +125,7 @@ class History:
         self.inherited: dict[str, bytes] = {}  # outcomes of the children of a fork's source, by ID
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
         self.collected: dict[str, list[JournalEntry]] = {}  # see `agentnode.replay.batches`
-        self.notes: list[JournalEntry] = []  # see `agentnode.replay.changes.past`
+        self.notes: list[JournalEntry] = []  # see `agentnode.replay.default.changes.past`
         self.observed_sizes: list[int] = []  # see `agentnode.replay.inputs.observed`
         self.asides: dict[str, JournalEntry] = {}  # by their keys
         self.generated: dict[str, bytes] = {}  # see `agentnode.replay.generated`
@@ -175,7 +183,7 @@ class History:
             self.patches[entry.key] = json.loads(entry.outcome)
         elif key.startswith(DROP_KEY):
             self._drop(entry.number, **json.loads(entry.outcome))
-        elif state in _OUTCOMES and not key.startswith((UNOBSERVED_KEY, KEY_READ, CONTEXT_READ)):
+        elif state in _OUTCOMES and not key.startswith(_NO_CALLS):
             found = self.addresses[key] = address_in(key)
             address, note = found or (None, Note.NONE)
             if address is not None and note:
@@ -312,7 +320,9 @@ class History:
             at = slot.failure.position
             # A cancellation after a dropped failure was its consequence, as in a TaskGroup.
             follows = at > self.last_success or (slot.cancelled and at > first)
-            is_dropped = failure_id(key) in listed or (attempt_failed and follows)
+            is_dropped = failure_id(key) in listed or (
+                attempt_failed and follows and not self._is_exact
+            )
             if is_dropped and slot.key not in self._passed_on:
                 first = min(first, at)
                 self.drop(slot)

@@ -40,7 +40,7 @@ class IdempotencyKeys:
 
     def key_of(self, slot: Slot, timeline: int) -> str:
         """Return the key of a call that started in `timeline`."""
-        parts = [self._task, self._turn, timeline, slot.address.named, slot.scope]
+        parts = [self._task, self._turn, timeline, slot.address.named, slot.alias or slot.scope]
         digest = hashlib.sha256(json.dumps(parts).encode()).digest()
         return str(uuid.UUID(bytes=digest[:16], version=4))
 

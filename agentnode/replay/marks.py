@@ -1,4 +1,5 @@
-"""Marks: what the journal records about a call, so that a replay can be checked against it.
+"""Hints and marks: what the journal records about a call besides its identity. The fields are
+described as the default rules fill them; `agentnode.replay.strict.records` has the strict form.
 
 Unlike hints, marks never select an entry, and most entries have none. A call without a key has them
 in its entry's key, after the last hint, where older workers preserve them without knowing them.
@@ -7,13 +8,19 @@ key, and what is known only when a step ends."""
 
 from __future__ import annotations
 
+import binascii
 import functools
+import hashlib
 import zlib
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
 from typing import Final, NamedTuple
-
-from agentnode.replay.hints import Hints, digest
+from uuid import UUID
 
 SEPARATOR: Final = "."
+SCALARS: Final = (bool, int, float, Enum, UUID, Decimal, date, time, timedelta, PurePath)
 
 # ---- flags
 PAID: Final = "p"  # the step recorded a model call or a charge
@@ -21,6 +28,27 @@ ATOMIC: Final = "a"  # see `agentnode.handler.atomic`
 UNNAMED: Final = "u"  # the handler's code did not name the function, so its absence proves nothing
 AFTER_SAVE: Final = "s"  # the call follows the line that saved its checkpoint
 IN_LOOP: Final = "l"  # set together with AFTER_SAVE
+
+
+class Hints(NamedTuple):
+    """The hints of one call.
+
+    `site` lists the user's frames, outermost first. `branch` stands for the asyncio task or thread.
+    `function` stands for the function's code, and `state` for its bound object and captured values.
+    `cleanup` is "x" if an exception was being handled. `marks` is the text of its `Marks`."""
+
+    site: str = ""
+    branch: str = ""
+    function: str = ""
+    state: str = ""
+    cleanup: str = ""
+    marks: str = ""
+
+
+def digest(text: str, chars: int = 6) -> str:
+    """Return a short hash of the text, in the base64 alphabet."""
+    found = hashlib.blake2b(text.encode("utf-8", "replace"), digest_size=12).digest()
+    return binascii.b2a_base64(found)[:chars].decode()
 
 
 class Marks(NamedTuple):
@@ -62,6 +90,12 @@ def hints_in(text: str) -> Hints:
 def scope_mark(inside: str) -> str:
     """Return the mark for the calls inside a step, or "" for the handler's own calls."""
     return inside and digest(inside)
+
+
+@functools.lru_cache(256)
+def scope_in(hints: Hints) -> str:
+    """Return the `scope_mark` of a recorded call."""
+    return marks_in(hints.marks).scope
 
 
 def checkpoint_mark(checkpoint: bytes) -> str:

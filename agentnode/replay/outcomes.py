@@ -10,6 +10,7 @@ change it, FINGERPRINT identifies the annotation that must not read it."""
 from __future__ import annotations
 
 import functools
+import itertools
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -73,6 +74,35 @@ def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
             " get the value unchanged; for a lambda or a built-in, write a function"
         )
     return data, seen
+
+
+def exact_round_trip(call: _Call, value: Any) -> tuple[bytes, Any]:
+    """Do the same for a function without an annotation. Its value is a `MISMATCH` unless it comes
+    back equal, except that a tuple becomes a list."""
+    value = [*value] if hasattr(value, "__next__") else value
+    data = encode_outcome(value, Any, call.identity)
+    seen = stored(data)
+    if _is_equal(seen, value) or (changed := _first_change(value, seen)) is None:
+        return data, seen
+    problem = (
+        f"it has none, so a {changed} in it would not come back equal. Annotate the return type;"
+        " for a lambda or a built-in, write a function"
+    )
+    about = to_json([problem, _value_type(Any).fingerprint])
+    return b'{"$mismatch":%b,"value":%b}' % (about, data), MISMATCH
+
+
+def _first_change(value: Any, seen: Any) -> str | None:
+    """Describe the first part of a value that is not equal after a round trip."""
+    if isinstance(value, list | tuple) and type(seen) is list and not hasattr(value, "_fields"):
+        pairs = zip(value, seen, strict=False)
+    elif isinstance(value, Mapping) and type(seen) is dict:
+        if (key := next((one for one in value if one not in seen), seen)) is not seen:
+            return f"key of type {type(key).__name__}"
+        pairs = zip(value.values(), seen.values(), strict=False)
+    else:
+        return None if _is_equal(seen, value) else f"value of type {type(value).__name__}"
+    return next(filter(None, itertools.starmap(_first_change, pairs)), None)
 
 
 def _is_equal(one: object, other: object) -> bool:

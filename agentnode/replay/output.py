@@ -37,8 +37,8 @@ from agentnode.base.ports import (
 from agentnode.base.services import ContextServices
 from agentnode.base.spending import knows_its_step
 from agentnode.errors import PermanentError
-from agentnode.replay.hints import digest
 from agentnode.replay.journal import insist
+from agentnode.replay.marks import digest
 from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
 from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT, OUTPUT_KEY

@@ -21,7 +21,7 @@ async def patched(run: Run, name: str) -> bool:
     run.check()
     key, answers = f"patched {name}", run.history.patches
     if key not in answers:
-        answers[key] = not _is_behind(run)
+        answers[key] = not run.is_behind()
         outcome = json.dumps(answers[key]).encode()
         item = JournalWrite(JournalState.STEP, f"{key}{HINT_MARK}{PATCH_HINT}", outcome)
         if run.order.is_open and not run.branches.alone:
@@ -34,26 +34,3 @@ async def patched(run: Run, name: str) -> bool:
             if not is_without_journal(refusal):
                 raise
     return answers[key]
-
-
-def _is_behind(run: Run) -> bool:
-    """Return whether an earlier run got further than this one has."""
-    history, left = run.history, run.held.claim.handover
-    if left is None:
-        return False
-    slots = list(history.slots.values())
-    taken = {slot.key for slot in slots if slot.taken}
-    waits = {one.key for one in slots if not (one.dropped or one.failure or history.outcome(one))}
-    if {*waits, left.wait_key} - {*taken, ""}:
-        return True
-    found = [*history.outcomes.values(), *[slot.failure for slot in slots if slot.failure]]
-    positions = [one.position for one in found]
-    positions += [one.number for one in history.begun_effects if one.stored_key not in taken]
-    ahead = (at for at in positions if run.replayed_to < at <= left.journal_length)
-    if not all(map(history.is_abandoned, ahead)):
-        return True
-    # Branches that await other things than durable calls do not replay in order.
-    has_gaps = run.guard is not None and any(
-        not one.has_key for one in run.guard.past.open_facts("")
-    )
-    return has_gaps and not run.branches.is_sequential

@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import sys
 from collections.abc import Awaitable, Callable, Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from agentnode.errors import ReplayError
 from agentnode.replay import failures
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import CHILD, Call
-from agentnode.replay.failed_children import child_in
 from agentnode.replay.history import History
 from agentnode.replay.slots import Slot
 from coord.client.journal_types import CHILD_FOLLOW_UP
+
+RETRY_CHILD_LEVEL: Final = 10
+_FAILURE: Final = re.compile(r"child (\S+) outcome \d+ \(failed\)\x1f")
+
+
+def child_in(key: str) -> str:
+    """Return the ID of the child whose failure is stored under a key, or ""."""
+    found = _FAILURE.match(key)
+    return found[1] if found else ""
 
 
 class _Raised(NamedTuple):

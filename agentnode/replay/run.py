@@ -6,9 +6,10 @@ import asyncio
 import contextlib
 import json
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import cached_property, partial
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, Protocol
 
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.limits import note_step
@@ -17,78 +18,89 @@ from agentnode.base.outcome import (
     Done,
     Failed,
     Outcome,
-    Restarted,
     Suspended,
     Unhandled,
-    bounded,
     from_exception,
     give_up_locks,
 )
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation, exposed
+from agentnode.base.spending import knows_its_step
 from agentnode.errors import (
     InsideStepError,
+    PermanentError,
     ReplayError,
     StepRunningError,
     TaskCancelledError,
     TaskSuspended,
 )
 from agentnode.replay import failures, timeouts
-from agentnode.replay.arguments import has_own_key
 from agentnode.replay.branches import Branch, Branches, Origin
-from agentnode.replay.calls import Call, Kind, name_of
-from agentnode.replay.changes.comparison import Visit
-from agentnode.replay.changes.facts import is_child
-from agentnode.replay.changes.guard import Guard
-from agentnode.replay.changes.parking import Change
-from agentnode.replay.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
+from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commits import Commits
 from agentnode.replay.effects import Effects
-from agentnode.replay.failed_children import handled_children, unhandled_failures
-from agentnode.replay.hints import Describer, Hints
-from agentnode.replay.history import Aside, History, drop_entry, failure_id
+from agentnode.replay.history import Aside, History, drop_entry
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
-from agentnode.replay.marking import Marker
-from agentnode.replay.marks import marks_in
-from agentnode.replay.matching import WAITS_LEVEL, Matcher, Request
 from agentnode.replay.order import Order
+from agentnode.replay.outcomes import is_mismatch
 from agentnode.replay.output import DurableOutput, is_in_chat, is_output
 from agentnode.replay.raised import Raised
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
-from agentnode.replay.reused_keys import ReusedKeys
-from agentnode.replay.scope import current_step
-from agentnode.replay.slots import Note, Slot, shortened
+from agentnode.replay.scope import Given, Scope, current_step
+from agentnode.replay.slots import Note, Slot
 from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
 from coord.client.journal_types import JournalCall, is_discarded, split_key
 from coord.common import clock
 
-_NO_HINTS: Final = Hints()
+PARKED: Final = "code that can continue it"  # what a parked run waits for
 _CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 
 Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
 """Makes one request for a command, and returns the entry that it has written. None means that it
 has done nothing, and is to be sent again."""
 
+Expired = Callable[[], Awaitable[list[str]]]
+"""Returns the names of the timeouts around a call that have expired."""
 
-class Run:
-    """The state that all durable calls of one run share. `origin`, `begin` and `end` work in any
-    thread. Everything else belongs to the event loop.
 
-    `source` is the handler's `source_mark`. Without one, changed calls run again."""
+class Visit(Protocol):
+    """What the rules keep about one call. They may give it another slot while they admit it."""
 
-    def __init__(self, held: HeldTask, services: ContextServices, source: str = "") -> None:
+    slot: Slot
+
+
+class Run(ABC):
+    """The state that all durable calls of one run share. A subclass adds the replay rules.
+
+    `origin`, `begin` and `end` work in any thread, and so do the plain methods that a call uses in
+    between. Everything else belongs to the event loop. `source` changes with the handler's file."""
+
+    is_strict = False
+
+    def __init__(
+        self,
+        held: HeldTask,
+        services: ContextServices,
+        branches: Branches,
+        history: History,
+        source: str,
+    ) -> None:
         self.held = held
         self.services = services
-        self.history = History()
+        self.history = history
+        self.source = source
+        self.permanent: tuple[type[BaseException], ...] = ()  # see `Handler`
+        self.retrying: Any = None  # see `agentnode.replay.retries`
         self.journal = Journal(held, services.journal)
         self.keys = IdempotencyKeys(held.claim, self.history)
         self.reads = Reads(held, services, self.journal) if held.claim.feeds_cache else None
         self.output: DurableOutput | None = None
-        self.branches = Branches(describer := Describer())
+        self.branches = branches
         self.order = Order(self.branches)
         self.in_threads = False
+        self.is_in_handler = True  # false while only the middleware around it runs
         self.held_back: asyncio.Event | None = None  # while a suspension is being requested
         self._began_s = self._active_s = clock.now_s()
         self._lock = threading.Lock()
@@ -107,15 +119,9 @@ class Run:
         self.mistakes: list[Exception] = []  # after one of these, no call may start
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
-        self.handled_children: set[str] = set()  # see `agentnode.replay.failed_children`
-        # ---- for the detection of changed code
-        source = source if held.claim.feature_level >= WAITS_LEVEL else ""
-        self.marker = Marker(source, held.claim.checkpoint, describer, self.branches)
-        self.source = self.marker.source
-        self.guard: Guard | None = None
-        self.has_acted = False  # it has made a commitment that a retry may leave out
+        self.handled_children: set[str] = set()  # a retry of the task leaves these failed
         self.has_resumed = False  # the handler has read a checkpoint of an earlier run
-        self.has_uncommitted_steps = False
+        self.has_uncommitted_steps = False  # see `waits.Handler`
         self.commits: Commits | None = None  # from the first atomic step on
         self.running_effects: set[asyncio.Future[None]] = set()
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
@@ -137,16 +143,6 @@ class Run:
             self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
         return waits
 
-    @cached_property
-    def reused_keys(self) -> ReusedKeys:
-        return ReusedKeys(self.history, self.marker.shared, self.warn_once)
-
-    @cached_property
-    def _matcher(self) -> Matcher:
-        is_another, guard = self.branches.is_another, self.guard
-        may_answer = (lambda *_: True) if guard is None else guard.readings.may_answer
-        return Matcher(self.history, self.held.claim, is_another, may_answer)
-
     # ---- beginning and end
 
     async def load(self, *, durable_output: bool = False) -> None:
@@ -160,23 +156,7 @@ class Run:
             entries = [entry for entry in entries if not is_output(entry)]
         if entries:
             self.history.load(entries)
-        if self.history.failures or self.history.last_failed_attempt:
-            self.handled_children = handled_children(entries)
-            await self._drop_failures_of_ended_attempt()
-        if self.source and self.history.has_calls(self.held.claim.handover):
-            self.guard = Guard(self, entries)
-            await self.guard.start()
-            self.marker.is_deploy_marked = self.guard.past.deployed == self.marker.deploy
-
-    async def _drop_failures_of_ended_attempt(self) -> None:
-        newest = next(reversed(self.history.failures.values()), None)
-        if newest is None or newest.failure is None:
-            return
-        position, entry = newest.failure
-        # The cluster may have ended an attempt whose worker did not get to drop its failures.
-        is_over = json.loads(entry.outcome)["attempt"] != self._attempt
-        if is_over and position > self.history.last_failed_attempt:
-            self.learn(await self.journal.write(self.dropping([], attempt_failed=True)))
+        await self._loaded(entries)
 
     def _is_sequential(self) -> bool:
         return not self.branches.has_threads if self.in_threads else self.branches.alone
@@ -216,17 +196,15 @@ class Run:
             await self.held_back.wait()
         with contextlib.suppress(TimeoutError):  # it is now the run's fatal error
             await self.check_timeouts(None)
+        await self._before_closing(outcome)
         self.close()
         self._is_concluded = True
-        has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
-        if self.guard is not None and (why := await self.guard.finish(has_result)):
+        if (parked := await self._parking(outcome)) is not None:
             give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
-            return Unhandled(bounded(why), changed=True)
+            return parked
         if self._suspended_for is not None:
             # The worker drops a result with a warning, because it no longer has the lease.
             return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
-        if self._fatal is None:
-            self._fatal = self.raised.lost_type(self._escaped, self.history)
         if self._fatal is None and self.thread_calls and isinstance(outcome, Done):
             self._fatal = self.thread_calls.forgotten(None)
         if self._fatal is None:
@@ -238,7 +216,7 @@ class Run:
         """Conclude the run if necessary, store what remains, and return its outcome."""
         try:
             outcome = outcome if self._is_concluded else await self.conclude(outcome)
-            if self.is_suspended or (self.guard is not None and self.guard.change is not None):
+            if self.is_suspended or self.is_parked:
                 return outcome
             if self.reads is not None:
                 outcome = await self.reads.confirm(outcome)
@@ -253,30 +231,28 @@ class Run:
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
             is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
-            if (self.history.failures or (self.has_acted and self.source)) and is_retried:
-                is_dropped = await self._drop_failures()
-                if is_dropped and has_failed and await self.raised.retry_children(self._escaped):
-                    self.held.has_failed = False
-                    return _CHILD_RUNS_AGAIN
-            return outcome
+            return await self._after_failure(outcome) if is_retried else outcome
         finally:
-            if self.output is not None:
-                self.output.close()
-                if self.has_resumed and self.output.has_dropped:
-                    self.warn_once("output", DROPPED_OUTPUT)
-            self.branches.close()
-            self.raised.clear()
-            self._escaped = self.commits = None
-            self._unwind = lambda: None  # the handler's task refers back to this run
+            self._free()
 
-    async def _drop_failures(self) -> bool:
-        keys = [] if self._escaped is None else self.raised.keys_in(self._escaped)
-        with contextlib.suppress(Exception):  # the failure of the attempt must still be reported
-            keys += await unhandled_failures(self.held.claim, self.history, self.journal)
-        with contextlib.suppress(Exception):
+    def _free(self) -> None:
+        if self.output is not None:
+            self.output.close()
+        self.branches.close()
+        self.raised.clear()
+        self._escaped = self.commits = None
+        self._unwind = lambda: None  # the handler's task refers back to this run
+
+    async def _retry_with(self, keys: list[str], outcome: Outcome) -> Outcome:
+        """Have the next attempt repeat the failures under these keys, and return the outcome."""
+        try:
             await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
-            return True
-        return False
+        except Exception:  # the failure of the attempt must still be reported
+            return outcome
+        if self.held.has_failed and await self.raised.retry_children(self._escaped):
+            self.held.has_failed = False
+            return _CHILD_RUNS_AGAIN
+        return outcome
 
     def _stop(self, error: Callable[[], BaseException]) -> None:
         if "waits" in self.__dict__:
@@ -294,28 +270,12 @@ class Run:
                 f"a durable call is inside the transaction of {own.call}, which may be rolled back"
                 " or repeated: make the call before or after the transaction"
             )
-        origin = self.branches.origin(own, "" if function is None else name_of(function))
-        return self.raised.with_children(origin, self.branches)
+        return self._origin(own, function)
 
-    def read_checkpoint(self) -> bytes:
-        """Return the checkpoint. From now on, the handler may skip recorded calls."""
-        data = self.held.claim.checkpoint
-        with self._lock:
-            if data and not self.has_resumed:
-                self.has_resumed = True
-                if self.guard is not None:
-                    self.guard.past.skip_to_checkpoint()
-        return data
-
-    def save_checkpoint(self, data: bytes) -> None:
-        """Save a checkpoint. Raises the run's suspension if it builds on a wrong outcome."""
-        with self._lock:
-            is_due = self.guard is None or self.guard.check_checkpoint(data)
-        if self.guard is not None and self.guard.change is not None:
-            raise self.suspension()
-        self.marker.saved(data)
-        if is_due:
-            self.held.report(checkpoint=data)
+    def is_in_step(self) -> bool:
+        """Return whether the caller is inside a step. A thread that was started without the
+        handler's context may be inside any that is running."""
+        return current_step() is not None or (self.has_calls and not knows_its_step.get())
 
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
         """Return a call of an async handler, and note it if a thread has made it."""
@@ -347,75 +307,28 @@ class Run:
         is_unknown = self.held.claim.handover is not None and (call.named or not self.source)
         return (is_announced or is_unknown) and not self.history.has_last_failed(slot)
 
-    def identify(self, call: Call) -> Call:
-        """Return a call under its final identity. Only for one with a key or a `former` one."""
-        if not call.named:
-            is_recorded = shortened(call.former) in self.history.identities
-            return call._replace(identity=call.former) if is_recorded else call
-        if not has_own_key(call):
-            return call
-        try:
-            return self.reused_keys.distinct(call)
-        except ReplayError as error:
-            self.break_with(error)
-
-    def begin(self, call: Call, origin: Origin) -> Slot | Request:
-        """Count a call, which is open until `end`. Raises StepRunningError if it could not be told
-        from one that is open."""
+    def begin(self, call: Call, origin: Origin) -> Any:
+        """Count a call, which is open until `end`, and return its slot or a request for `choose`.
+        Raises StepRunningError if it could not be told from one that is open."""
         if self.before_call is not None:
             self.before_call()
-        hints = _NO_HINTS if call.named else self.marker.hints(call, origin)
-        is_exclusive = call.kind is not Kind.WAIT and (call.named or self.in_threads)
+        if origin.scope is not None:
+            origin.scope.has_nested = True
+        is_ambiguous = call.named or (self.in_threads and not self.is_strict)
+        is_exclusive = call.kind is not Kind.WAIT and is_ambiguous
         with self._lock:
             if is_exclusive and (call.kind, call.identity) in self._exclusive:
                 raise StepRunningError(call.identity)
-            try:
-                found = self._matcher.count(call, hints, origin.callers)
-            except ReplayError as error:
-                self.break_with(error)
+            found = self._count(call, origin)
             if is_exclusive:
                 self._exclusive.add((call.kind, call.identity))
             self._open += 1
-        if call.named and isinstance(found, Slot) and self.marker.is_checked(call, origin):
-            found.hints = self.marker.hints(call, origin)
         if call.kind is not Kind.WAIT:
             note_step(runs=False)
             if call.kind is Kind.EFFECT and self.reads is not None:
-                self.warn_once("cached effect", f"{call} {SKIPPED_EFFECT}")
+                self.doubt("cached effect", f"{call} {SKIPPED_EFFECT}")
         self.order.activity()
         return found
-
-    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit | None:
-        """Note that a call has got its slot. Return what the guard needs, if there is one."""
-        visit = None
-        if origin.failed_children and (commits or is_child(call)):
-            self.raised.note_commitment(call, origin)
-        if self.guard is not None or (origin.cleanup and self.source):
-            with self._lock:
-                self.guard = self.guard or Guard(self, ())
-                visit = self.guard.enter(call, slot, origin, commits or is_child(call))
-        if self.has_resumed and not call.named:
-            is_recorded = slot.failure or slot.deadline_ms or self.history.outcome(slot)
-            is_stale = is_recorded and is_of_another_round(slot.key, self.marker.checkpoint)
-            with self._lock:
-                is_judged = visit and self.guard and self.guard.check_round(visit, bool(is_stale))
-            if is_stale and not is_judged:
-                self.warn_once(f"round {origin.site}", f"{call} {STALE_ROUND}")
-        return visit
-
-    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
-        """Note that the handler observes the outcome of a call."""
-        marker = self.marker
-        if call.named:
-            if "reused_keys" in self.__dict__:
-                self.reused_keys.succeeded(call)
-        elif not marker.is_deploy_marked:
-            marker.is_deploy_marked = marks_in(slot.address.hints.marks)[3:5] == marker.deploy
-        if commits or (call.internal and is_child(call)):
-            self.has_uncommitted_steps = False
-            self.has_acted |= not call.named or bool(slot.hints and slot.hints.cleanup)
-        elif call.kind is Kind.STEP and (slot.hints is not None or not call.named):
-            self.has_uncommitted_steps = bool(self.source)
 
     def replayed(self, position: int) -> None:
         """Note that the handler observes a recorded outcome."""
@@ -427,19 +340,11 @@ class Run:
         """True while a call is open."""
         return self._open > 0
 
-    def choose(self, request: Request) -> Slot:
-        """See `Matcher.choose`."""
-        with self._lock:
-            try:
-                return self._matcher.choose(request)
-            except ReplayError as error:
-                self.break_with(error)
-
     def end(self, call: Call, visit: Visit | None) -> None:
         """Close a call."""
         with self._lock:
-            if visit is not None and self.guard is not None:
-                self.guard.leave(visit)
+            if visit is not None:
+                self._close(visit)
             self._open -= 1
             self._exclusive.discard((call.kind, call.identity))
             self._active_s = clock.now_s()
@@ -465,6 +370,35 @@ class Run:
         if subject not in self._warned:
             self._warned.add(subject)
             self.services.warnings.warn(self.held, subject, text)
+
+    def doubt(self, subject: str, text: str) -> None:
+        """Report that a replay of this code may give a wrong result. That stops a strict run."""
+        self.warn_once(subject, text)
+
+    def outcome_of(self, call: Call, value: object) -> tuple[bytes, Any]:
+        """Do the same as `round_trip`, with the error that the rules give."""
+        try:
+            return self.round_trip(call, value)
+        except PermanentError as error:
+            is_effect = call.kind is Kind.EFFECT
+            problem = PermanentError(f"the effect took place, but {error}") if is_effect else error
+        return self.unusable(call, problem)
+
+    def decode(self, call: Call, outcome: bytes) -> Any:
+        """Do the same as `Call.decode`. If no type has ever read the outcome, the rules give the
+        error."""
+        try:
+            return call.decode(outcome)
+        except PermanentError as error:
+            if not is_mismatch(outcome):
+                raise
+            problem = error
+        return self.unusable(call, problem)
+
+    def check_mistakes(self) -> None:
+        """Raise the ReplayError of a strict run that has noticed a mistake in an effect."""
+        if self.is_strict and isinstance(self._broken, ReplayError):
+            raise self._broken
 
     def replay_output(self, slot: Slot) -> None:
         """Restore the durable output of a call that does not run again."""
@@ -500,8 +434,8 @@ class Run:
     def exception(self, slot: Slot, error: BaseException) -> JournalWrite:
         """Return the item that records an exception. It names the failures that led to it, as of a
         nested step, so that they are dropped together."""
-        causes = [failure_id(key) for key in self.raised.keys_in(error)]
-        return self.failure(slot, Note.FAILED, {**failures.record_of(error), "caused_by": causes})
+        content = {**failures.record_of(error), "caused_by": self.causes_of(slot, error)}
+        return self.failure(slot, Note.FAILED, content)
 
     def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
         """Return the item that records a failure or a cancellation."""
@@ -548,16 +482,19 @@ class Run:
                 await asyncio.wait(self.running_effects)
         finally:
             if self._suspended_for is None and not self.has_ended:
-                self._suspended_for = "code that can continue it"
-                self._stop(self.suspension)
-                asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
+                self._suspended_for = PARKED
+                self._unwind_soon()
         raise self.suspension()
+
+    def _unwind_soon(self) -> None:
+        self._stop(self.suspension)
+        asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
 
     async def refuse(self, origin: Origin, reason: str) -> NoReturn:
         """Park a run that cannot continue, or fail it if it may not be parked."""
-        if self.guard is not None:
+        if self.parks_on_change:
             self.check()
-            self.guard.change = self.guard.change or Change(reason, None, [])
+            self.note_change(reason)
             await self.park(origin)
         self.break_with(ReplayError(reason))
 
@@ -569,9 +506,6 @@ class Run:
 
     async def drained(self) -> None:
         await self.order.drained()
-        with contextlib.suppress(TaskSuspended):  # parking has ended the waits
-            while self.guard is not None and await self.guard.admit_waits():
-                await self.order.drained()
 
     async def flush_output(self) -> None:
         if self.output is not None:
@@ -622,3 +556,185 @@ class Run:
     def suspension(self) -> TaskSuspended:
         """Return the exception that unwinds the handler."""
         return (TaskSuspended if self.in_threads else failures.Unwinding)(self._suspended_for)
+
+    # ---- the rules: the beginning and the end
+
+    @abstractmethod
+    async def _loaded(self, entries: Sequence[JournalEntry]) -> None:
+        """Read what earlier runs have left, which `history` has indexed."""
+
+    @abstractmethod
+    async def _before_closing(self, outcome: Outcome) -> None:
+        """Judge the handler's outcome while its other branches can still continue."""
+
+    @abstractmethod
+    async def _parking(self, outcome: Outcome) -> Unhandled | None:
+        """Return what becomes of the task if it may not end with this outcome."""
+
+    @abstractmethod
+    async def _after_failure(self, outcome: Outcome) -> Outcome:
+        """Choose the failures that the next attempt repeats, and return the outcome."""
+
+    @property
+    def checkpoint_mark(self) -> str:
+        """Stands for the latest checkpoint, if the rules let a handler skip calls after one."""
+        return ""
+
+    @abstractmethod
+    def read_checkpoint(self) -> bytes:
+        """Return the checkpoint."""
+
+    @abstractmethod
+    def save_checkpoint(self, data: bytes) -> None:
+        """Save a checkpoint."""
+
+    # ---- the rules: one call, in the order in which it needs them
+
+    @abstractmethod
+    def _origin(self, scope: Scope | None, function: object) -> Origin: ...
+
+    @abstractmethod
+    def step_of(
+        self,
+        function: Callable[..., Any] | None,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+        inside: str,
+    ) -> Call:
+        """Return the call of a step. Raises PermanentError if it cannot be recorded."""
+
+    @abstractmethod
+    def identify(self, call: Call) -> Call:
+        """Return a call under its final identity."""
+
+    @abstractmethod
+    def _count(self, call: Call, origin: Origin) -> Any:
+        """See `begin`, which holds the lock."""
+
+    def choose(self, request: Any) -> Slot:
+        """Return the slot for a request of `begin`, once concurrent calls have taken theirs."""
+        raise NotImplementedError
+
+    @abstractmethod
+    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Any:
+        """Note that a call has got its slot. Return its `Visit`, if the rules need one."""
+
+    @abstractmethod
+    def must_admit(self, visit: Any) -> bool:
+        """Return whether a call needs `admit`."""
+
+    @abstractmethod
+    async def admit(self, visit: Any) -> None:
+        """Return when a call may run or be replayed."""
+
+    async def expect_cancellation(
+        self, call: Call, slot: Slot, origin: Origin, branch: Branch | None
+    ) -> None:
+        """Block until the handler cancels an admitted call, as it did before, or return if the call
+        may run."""
+        raise NotImplementedError
+
+    @abstractmethod
+    def items_before(self, call: Call, slot: Slot, *, is_command: bool) -> Sequence[JournalWrite]:
+        """Return the asides to write ahead of a call."""
+
+    @abstractmethod
+    def recorded_changes(
+        self, call: Call, slot: Slot, entry: JournalEntry
+    ) -> Callable[[], str] | None:
+        """If a replayed call changed its data when it ran, return a function to call at its turn.
+        That returns why the run cannot continue, or ""."""
+
+    @abstractmethod
+    def lost_fields(self, outcome: bytes, returns: Any) -> list[str]:
+        """Return the fields of a recorded outcome without which the run may not continue."""
+
+    @abstractmethod
+    def given_to(self, call: Call, slot: Slot) -> Given | None:
+        """Return what a call that is about to run could change, or None if that is nothing."""
+
+    @abstractmethod
+    def describes_key_read(self, step: Scope) -> bool:
+        """Return whether to record that a step reads its idempotency key. Raises the suspension of
+        a run that may not act."""
+
+    def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
+        """See `Call.round_trip`."""
+        return call.round_trip(value)
+
+    def returned(self, slot: Slot) -> None:  # noqa: B027
+        """Note that the function of a call has returned. Raises the suspension of a run that may
+        not record that."""
+
+    def unusable(self, call: Call, error: PermanentError) -> NoReturn:
+        """Raise the error for an outcome that cannot be stored or read back."""
+        raise error
+
+    @abstractmethod
+    def entry_marks(self, call: Call, slot: Slot) -> str:
+        """Return the `marks` field for the entry that ends a step, or that begins an effect."""
+
+    @abstractmethod
+    def causes_of(self, slot: Slot, error: BaseException) -> list[str]:
+        """Return the IDs of the failures that a retry repeats together with this one."""
+
+    @abstractmethod
+    async def admit_cancellation(
+        self, visit: Any, origin: Origin, expired: Expired, slot: Slot
+    ) -> None:
+        """Return when the handler may see that it has cancelled a call."""
+
+    def describe_cancellation(
+        self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
+    ) -> dict[str, Any]:
+        """Return what the rules record about a cancellation under these timeouts."""
+        return {}
+
+    def must_confirm(self, visit: Any, *, is_cancelled: bool = False) -> bool:
+        """Return whether a call needs `confirm`."""
+        return False
+
+    async def confirm(self, visit: Any, outcome: bytes | None, *, has_failed: bool = False) -> None:
+        """Return if the handler may see an outcome. None is an exception or a cancellation."""
+        raise NotImplementedError
+
+    @abstractmethod
+    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
+        """Note that the handler observes the value of a call."""
+
+    @abstractmethod
+    def _close(self, visit: Any) -> None:
+        """See `end`, which holds the lock."""
+
+    # ---- the rules: what patches, types and adapters ask
+
+    @abstractmethod
+    def is_behind(self) -> bool:
+        """Return whether an earlier run got further than this one has."""
+
+    @property
+    @abstractmethod
+    def parks_on_change(self) -> bool:
+        """True if changed code would park this run."""
+
+    @property
+    @abstractmethod
+    def is_parked(self) -> bool:
+        """True once the run can only end by giving up its task."""
+
+    @abstractmethod
+    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
+        """Park the run when it ends. With an `entry`, an operator can rerun from its call."""
+
+    @abstractmethod
+    def is_kept(self, reason: str) -> bool:
+        """Return whether an operator has answered this reason for parking with `--keep`."""
+
+    @abstractmethod
+    def was_parked(self, reason: str) -> bool:
+        """Return whether the run was last parked for this reason."""
+
+    @abstractmethod
+    def note_of(self) -> dict[str, Any] | None:
+        """Return the note for the operator, if the run is parked for a change."""

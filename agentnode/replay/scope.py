@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextvars import ContextVar, Token
-from typing import Protocol
+from typing import Any, Protocol
 
 from agentnode.base.held import HeldTask
 from agentnode.base.limits import note_step
+from agentnode.base.ports import JournalWrite
 from agentnode.base.tracing import call_span
 from agentnode.replay.calls import Call
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.slots import Slot
 from coord.common import clock
+
+
+class Given(Protocol):
+    """What a step or effect is given and could change, as it was at the start of the call."""
+
+    def watched(self, work: Any) -> Any:
+        """Return an awaitable of the call, in the form in which to await it."""
+
+    def changes(self, slot: Slot) -> Sequence[JournalWrite]:
+        """Return the items to write with the call's outcome, if it has changed anything."""
 
 
 class _Output(Protocol):
@@ -36,6 +48,8 @@ class Scope:
         "_span",
         "_token",
         "call",
+        "given",
+        "has_nested",
         "has_read_key",
         "outer",
         "owner",
@@ -45,12 +59,14 @@ class Scope:
         "timeline",
     )
 
-    def __init__(self, owner: _Run, call: Call, slot: Slot) -> None:
+    def __init__(self, owner: _Run, call: Call, slot: Slot, given: Given | None = None) -> None:
         self.owner = owner
         self.call = call
         self.slot = slot
         self.timeline = owner.keys.timeline
         self.outer = _current.get()
+        self.given = given
+        self.has_nested = False  # it has made a durable call of its own
         self.has_read_key = False
         self.running = False
         self.timed_from_s = clock.now_s()  # its start, or the end of its last model call

@@ -11,7 +11,7 @@ from agentnode.errors import PermanentError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, wait_of
 from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.events import Event, WaitOptions, event_of
+from agentnode.replay.events import Event, WaitOptions, duration_of, event_of
 from agentnode.replay.generated import read_stably
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
@@ -22,7 +22,8 @@ _T = TypeVar("_T")
 
 async def sleep(run: Run, origin: Origin, options: WaitOptions) -> None:
     """Return when the duration in `options` has passed."""
-    await DurableCall(run, wait_of((), options.get("key")), origin).wait((), options)
+    call = wait_of((), options.get("key"))._replace(duration_ms=duration_of((), options))
+    await DurableCall(run, call, origin).wait((), options)
 
 
 async def next_value(

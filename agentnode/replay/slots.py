@@ -15,9 +15,11 @@ from typing import Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.calls import Kind
-from agentnode.replay.hints import Hints, digest
-from agentnode.replay.marks import SEPARATOR
+from agentnode.replay.marks import SEPARATOR, Hints, digest
 from coord.client.journal_types import HINT_MARK
+
+WAITS_LEVEL: Final = 8
+"""The feature level from which a task can wait for several things, and waits have hints."""
 
 _MAX_IDENTITY_CHARS: Final = 180  # leaves space for the hints, even in four-byte characters
 
@@ -111,6 +113,7 @@ class Slot:
     __slots__ = (
         "absorbs",
         "address",
+        "alias",
         "cancelled",
         "deadline_ms",
         "dropped",
@@ -125,6 +128,7 @@ class Slot:
     def __init__(self, address: Address, key: str) -> None:
         self.address = address
         self.key = key
+        self.alias = ""  # if set, it stands for the call in its idempotency key
         self.failure: Recorded | None = None
         self.cancelled = False
         self.absorbs = 0  # so many cancellations came before its outcome or failure

@@ -11,25 +11,18 @@ from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError
-from agentnode.replay.asides import (
-    Given,
-    before_call,
-    given_to,
-    keep_unread,
-    recorded_changes,
-    unread_value,
-)
+from agentnode.replay.asides import keep_unread, unread_value
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, name_of
-from agentnode.replay.changes.comparison import Visit
 from agentnode.replay.effects import Announced
 from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.outcomes import MISMATCH
-from agentnode.replay.run import Run, Send
-from agentnode.replay.scope import Scope
+from agentnode.replay.retries import Policy, Tries
+from agentnode.replay.run import Run, Send, Visit
+from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Slot
-from agentnode.replay.unreadable import park_or_raise
+from agentnode.replay.unreadable import keep_fields, park_or_raise
 
 OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
 """Runs a coroutine on the worker's event loop, and blocks until it has returned."""
@@ -46,10 +39,11 @@ class BlockingCall:
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
         self._given: Given | None = None  # likewise, if it gets anything that it can change
+        self._scope_of_try: Scope | None = None
 
-    def step(self) -> Any:
-        """Return the outcome of a step."""
-        return self._observe(self._run_step)
+    def step(self, policy: Policy | None = None) -> Any:
+        """Return the outcome of a step, which is tried as often as the policy allows."""
+        return self._observe(lambda: self._run_step(policy))
 
     def once(self, repeatable: bool) -> Any:
         """Return the outcome of an effect."""
@@ -61,14 +55,13 @@ class BlockingCall:
         return entry
 
     def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
-        run, call = self._run, self._call
-        if call.named or call.former:
-            call = self._call = run.identify(call)
+        run = self._run
+        call = self._call = run.identify(self._call)
         if run.services.hold is not None:
             perform = self._hold
 
         def work() -> tuple[bytes, Any]:
-            if items := before_call(run, call, self._slot, is_command=as_entry):
+            if items := run.items_before(call, self._slot, is_command=as_entry):
                 self._on_loop(run.journal.write(*items))
             return self._replay(as_entry) or perform()
 
@@ -97,19 +90,18 @@ class BlockingCall:
         return self._on_loop(self._run.services.hold(self._slot))
 
     def _guarded(self, visit: Visit, work: Callable[[], tuple[bytes, Any]]) -> tuple[bytes, Any]:
-        guard = self._run.guard
-        assert guard is not None
-        if guard.must_admit(visit):
-            self._on_loop(guard.admit(visit))
+        run = self._run
+        if run.must_admit(visit):
+            self._on_loop(run.admit(visit))
             self._slot = visit.slot
         try:
             outcome, value = work()
         except Exception:
-            if guard.must_confirm(visit):
-                self._on_loop(guard.confirm(visit, None, has_failed=True))
+            if run.must_confirm(visit):
+                self._on_loop(run.confirm(visit, None, has_failed=True))
             raise
-        if guard.must_confirm(visit):
-            self._on_loop(guard.confirm(visit, outcome))
+        if run.must_confirm(visit):
+            self._on_loop(run.confirm(visit, outcome))
         return outcome, value
 
     def _replay(self, as_entry: bool) -> tuple[bytes, Any] | None:
@@ -123,14 +115,18 @@ class BlockingCall:
         self._run.replay_output(self._slot)
         self._run.replayed(recorded.position)
         self._replay_changes(entry := recorded.entry)
+        run, call = self._run, self._call
         try:
-            return entry.outcome, entry if as_entry else self._call.decode(entry.outcome)
+            value = entry if as_entry else run.decode(call, entry.outcome)
         except Exception as error:
-            self._on_loop(park_or_raise(self._run, self._origin, error, entry))
+            self._on_loop(park_or_raise(run, self._origin, error, entry))
             raise
+        if call.returns is not Any and run.lost_fields(entry.outcome, call.returns):
+            self._on_loop(keep_fields(run, self._origin, call, entry, call.returns))
+        return entry.outcome, value
 
     def _replay_changes(self, entry: JournalEntry) -> None:
-        changes = recorded_changes(self._run, self._call, self._slot, entry)
+        changes = self._run.recorded_changes(self._call, self._slot, entry)
         if changes is not None and (problem := changes()):
             self._on_loop(self._run.refuse(self._origin, problem))
 
@@ -138,9 +134,25 @@ class BlockingCall:
         return self._given.changes(self._slot) if self._given else ()
 
     def _invoke(self) -> Any:
-        with Scope(self._run, self._call, self._slot):
+        with Scope(self._run, self._call, self._slot, self._given) as scope:
+            self._scope_of_try = scope
             expose = self._run.services.expose
-            return (self._call if expose is None else expose(self._call)).invoke()
+            value = (self._call if expose is None else expose(self._call)).invoke()
+        self._run.returned(self._slot)
+        return value
+
+    def _try(self, policy: Policy) -> Any:
+        tries = Tries(self._run, self._slot, policy)
+        while True:
+            if tries.count:
+                self._on_loop(tries.pause(lambda: False))
+            self._scope_of_try = None
+            try:
+                return self._invoke()
+            except Exception as error:
+                if not tries.allow(error, self._scope_of_try, self._given):
+                    raise
+            self._on_loop(tries.record())
 
     def _refuse_coroutine(self, value: Any) -> Any:
         """Return a function's result, unless it is async and so has not run."""
@@ -152,22 +164,23 @@ class BlockingCall:
             )
         return value
 
-    def _run_step(self) -> tuple[bytes, Any]:
+    def _run_step(self, policy: Policy | None) -> tuple[bytes, Any]:
         inputs = self._run.journal.inputs
         self._input = inputs.capture(self._call)
-        self._given = given_to(self._run, self._call)
+        self._given = self._run.given_to(self._call, self._slot)
         value = unread_value(self._run, self._call, self._slot)
         try:
-            value = self._invoke() if value is MISMATCH else value
+            if value is MISMATCH:
+                value = self._invoke() if policy is None else self._try(policy)
         except Exception as error:
             self._failed(error)
             raise
         self._run.held.check_cut_short()
-        changes, marks = self._changes(), self._run.marker.entry_marks(self._call, self._slot)
-        outcome, value = self._call.round_trip(self._refuse_coroutine(value))
+        changes, marks = self._changes(), self._run.entry_marks(self._call, self._slot)
+        outcome, value = self._run.outcome_of(self._call, self._refuse_coroutine(value))
         if value is MISMATCH:
             self._on_loop(keep_unread(self._run, self._slot, outcome, changes))
-            return outcome, self._call.decode(outcome)  # this raises the error
+            return outcome, self._run.decode(self._call, outcome)  # this raises the error
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome, marks=marks)
         counts = self._record(*changes, inputs.attach(item, self._input))
         return counts, value if counts == outcome else self._call.decode(counts)
@@ -194,23 +207,24 @@ class BlockingCall:
         effects = self._run.effects
         try:
             given = effects.capture(self._call)
-            marks = self._run.marker.entry_marks(self._call, self._slot)
+            marks = self._run.entry_marks(self._call, self._slot)
             announced = self._on_loop(
                 effects.begin(self._call, given, repeatable=repeatable, marks=marks)
             )
             if isinstance(announced, bytes):
                 return announced, self._call.decode(announced)
-            self._given = given_to(self._run, self._call)
+            self._given = self._run.given_to(self._call, self._slot)
             value = self._act(announced)
         except Exception as error:
             self._failed(error)
             raise
-        outcome, value = effects.outcome_of(self._call, value)
+        outcome, value = self._run.outcome_of(self._call, value)
         if announced.intent is not None:
             self._on_loop(effects.finish_in_ledger(announced.intent, outcome))
         else:
             self._record(*self._changes(), *effects.ending(announced, self._slot, outcome))
-        return outcome, self._call.decode(outcome) if value is MISMATCH else value
+        self._run.check_mistakes()
+        return outcome, self._run.decode(self._call, outcome) if value is MISMATCH else value
 
     def _act(self, announced: Announced) -> Any:
         run = self._run

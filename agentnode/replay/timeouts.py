@@ -12,15 +12,14 @@ import asyncio
 import gc
 import math
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from itertools import zip_longest
 from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
+from agentnode.replay.blocking import busy_branches, suspended_frames
 from agentnode.replay.branches import Branch, Branches
-from agentnode.replay.changes.blocking import busy_branches
-from agentnode.replay.flow import suspended_frames
 
 # `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
 _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
@@ -99,6 +98,22 @@ def expire(timer: Timer, branches: Branches) -> bool:
         return False
     timer.reschedule(asyncio.get_running_loop().time())
     return True
+
+
+def is_of_asyncio(timer: Timer) -> bool:
+    """Return False for a deadline of anyio."""
+    return not isinstance(timer, _Deadline)
+
+
+def outermost_first(names: Iterable[str]) -> list[str]:
+    """Sort names from `enclosing`. Unlike the names, their order is the same in every version of
+    Python, although `wait_for` starts a task in some."""
+    return sorted(names, key=lambda name: (-int(name.split(".")[0]), int(name.split(".")[1])))
+
+
+def is_waiting_with_timeout(branch: Branch) -> bool:
+    """Return whether a branch is in an `asyncio.wait` that will return by itself."""
+    return any(type(one) is _Waiter and one.awaited is None for one in _timers_of(branch.work))
 
 
 def has_cancelled(timer: Timer) -> bool:

@@ -11,9 +11,7 @@ from typing import Any, Final, NoReturn, TypeVar
 from agentnode.base.outcome import text_of
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Kind
-from agentnode.replay.changes.guard import Guard
-from agentnode.replay.changes.parking import Change
+from agentnode.replay.calls import Call, Kind
 from agentnode.replay.outcomes import is_mismatch
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
@@ -30,11 +28,19 @@ _KEEP: Final = "--keep continues without it"
 def may_drop(run: Run, fields: list[str], what: str) -> bool:
     """Return whether a run may lose these fields of stored state, because an operator has allowed
     it. Otherwise the run is parked when it ends, and its guard has the reason."""
-    reason, guard = f"{would_drop(fields, what)}. {_KEEP}", run.guard or Guard(run, ())
-    if any(note["reason"] == reason for note in guard.past.keeps):
-        return True
-    run.guard, guard.change = guard, guard.change or Change(reason, None, [])
-    return False
+    reason = f"{would_drop(fields, what)}. {_KEEP}"
+    if not run.is_kept(reason):
+        run.note_change(reason)
+    return run.is_kept(reason)
+
+
+async def keep_fields(
+    run: Run, origin: Origin, what: Call | str, entry: JournalEntry | bytes, returns: Any
+) -> None:
+    """Park a run that would lose a field of a recorded outcome, unless an operator allows that."""
+    fields = run.lost_fields(entry if isinstance(entry, bytes) else entry.outcome, returns)
+    if fields and not may_drop(run, fields, f"the outcome of {what}"):
+        await run.park(origin)
 
 
 async def read_recorded(
@@ -67,16 +73,12 @@ async def park_or_raise(
 ) -> NoReturn:
     """Park a run because reading an outcome has raised `error`. With its `entry`, an operator can
     rerun the call. Raise the error if the run may not be parked, or if no type has ever read it."""
-    if not run.source or (entry is not None and is_mismatch(entry.outcome)):
+    if not (run.source or run.is_strict) or (entry is not None and is_mismatch(entry.outcome)):
         raise error
     run.check()
-    guard = run.guard = run.guard or Guard(run, ())
-    facts = guard.past.facts.values() if entry is not None and _can_run_again(entry) else ()
-    fact = next((one for one in facts if entry and one.position == entry.number), None)
     problem = text_of(error)[:_MAX_PROBLEM_CHARS].rstrip(".")
-    rerun = ". --rerun discards it" if fact else ""
-    reason = f"the code cannot read a recorded outcome: {problem}. {_REMEDY}{rerun}"
-    guard.change = guard.change or Change(reason, fact, [])
+    reason = f"the code cannot read a recorded outcome: {problem}. {_REMEDY}"
+    run.note_change(reason, entry if entry is not None and _can_run_again(entry) else None)
     await run.park(origin)
     raise error
 

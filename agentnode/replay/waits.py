@@ -25,8 +25,7 @@ from agentnode.base.services import ContextServices, confirm, exposed
 from agentnode.replay.calls import Kind, is_decision
 from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
-from agentnode.replay.matching import WAITS_LEVEL
-from agentnode.replay.slots import Note, Recorded, Slot
+from agentnode.replay.slots import WAITS_LEVEL, Note, Recorded, Slot
 from coord.client.journal_types import JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import MAILBOX_SIGNAL

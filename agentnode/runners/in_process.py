@@ -49,6 +49,7 @@ from agentnode.handler.registry import (
     Subscriber,
 )
 from agentnode.handler.results import Result
+from agentnode.handler.rules import new_run
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
 from agentnode.replay.branches import HANDLER_THREAD
 from agentnode.replay.generated import read_stably, read_stably_blocking
@@ -135,7 +136,11 @@ class RegistryRunner:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
         held.unsignalled = sentinels.watch()
-        outcome = await run_handler(handler, _new_run(handler, held, services))
+        try:
+            run = await _new_run(handler, held, services)
+        except Exception as error:
+            return from_exception(error, ())
+        outcome = await run_handler(handler, run)
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)
             return Unhandled(outcome.reason, code, outcome.changed)
@@ -244,8 +249,8 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
     return await _finish(run, outcome if around is None else await around.exit(outcome))
 
 
-def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
-    run = Run(held, services, handler.source)
+async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
+    run = await new_run(handler, held, services)
     if handler.record_inputs and held.claim.feature_level >= INPUTS_LEVEL:
         warn = partial(services.warnings.warn, held, "inputs")
         run.journal.inputs.enable(handler.record_inputs, warn)

@@ -25,6 +25,8 @@ from agentnode.handler.context import AsyncTaskContext, ContextServices, TaskCon
 from agentnode.handler.workflow_input import Page
 from agentnode.replay.calls import wait_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions, duration_of, event_of
+from agentnode.replay.run import Run
+from agentnode.replay.strict.run import StrictRun
 from coord.client import Client
 from coord.client.journal_types import split_key
 from coord.client.tasks.emitted import encode
@@ -35,14 +37,25 @@ _T = TypeVar("_T")
 _EVER_MS: Final = 366 * 86_400_000
 
 
-def coroutine_context(task_name: str, client: Callable[[], Client]) -> AsyncTaskContext:
-    """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`."""
-    return AsyncTaskContext(_held(task_name), local_services(asyncio.get_running_loop(), client))
+def coroutine_context(
+    task_name: str, client: Callable[[], Client], application: str | None = None
+) -> AsyncTaskContext:
+    """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`.
+    With the package of an `application`, the call follows the strict rules."""
+    held, services = _held(task_name), local_services(asyncio.get_running_loop(), client)
+    return AsyncTaskContext(held, services, _strict_run(held, services, application))
 
 
-def plain_context(task_name: str) -> TaskContext:
+def plain_context(task_name: str, application: str | None = None) -> TaskContext:
     """Return a context for a plain function in any thread."""
-    return _PlainContext(_held(task_name), local_services(None, _no_client))
+    held, services = _held(task_name), local_services(None, _no_client)
+    if (run := _strict_run(held, services, application)) is not None:
+        run.watch_thread()
+    return _PlainContext(held, services, run)
+
+
+def _strict_run(held: HeldTask, services: ContextServices, application: str | None) -> Run | None:
+    return None if application is None else StrictRun(held, services, "", application)
 
 
 def _no_client() -> Client:

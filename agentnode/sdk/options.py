@@ -9,13 +9,14 @@ import math
 import typing
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, asdict
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, TypeVar
 
 import pydantic
 
-from agentnode.base.durations import Duration, Share, to_ms
+from agentnode.base.durations import Duration, to_ms
 from agentnode.errors import check_retry_ms
 from agentnode.replay.output import CHAT_LABEL
+from agentnode.replay.retries import Retry as Retry  # noqa: PLC0414
 from agentnode.sdk.keys import ArgumentKey, Key, checked_key, is_debounce_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
@@ -44,21 +45,6 @@ _FROM_DATA: Final = (ArgumentKey, Placeholder)
 _KEY_OF: Final = {one.name: one.only_with for one in OPTIONS if one.only_with}
 
 _T = TypeVar("_T")
-
-
-@dataclass(frozen=True, slots=True)
-class Retry:
-    """A retry policy: the number of attempts and the backoff between them. 0 selects the cluster's
-    default. See docs/guides/agents.md."""
-
-    max_attempts: int = 0
-    _: KW_ONLY
-    backoff_initial_ms: Duration = 0
-    backoff_multiplier_permille: int = 0
-    backoff_max_ms: Duration = 0
-    retry_jitter_permille: Share = 0
-    max_lost_leases: int = 0
-    on_exhausted: OnExhausted | Literal["dead", "pause", "ask"] = OnExhausted.DEAD
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,10 @@ ACTED_ON: Final = "acted on "
 CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
 """Matches the keys of the calls with which a handler submits, awaits or cancels a child."""
 
-JOURNAL_FORMAT: Final = 3
+STRICT_HINT: Final = "!strict"
+"""A field of the hints that a run under the strict replay rules writes."""
+
+JOURNAL_FORMAT: Final = 4
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 
 

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from agentnode.replay import marking
-from agentnode.replay.hints import Hints
+from agentnode.replay.default import marking
+from agentnode.replay.marks import Hints
 from agentnode.replay.slots import Address, Note
 from coord.client.journal import Journal
 from coord.client.journal_types import HINT_MARK

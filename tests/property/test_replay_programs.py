@@ -8,9 +8,9 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from agentnode.replay.changes.comparison import Comparison
-from agentnode.replay.changes.guard import Guard
-from agentnode.replay.changes.outlook import Outlook
+from agentnode.replay.default.changes.comparison import Comparison
+from agentnode.replay.default.changes.guard import Guard
+from agentnode.replay.default.changes.outlook import Outlook
 from tests.support.edit_trials import run_edited
 from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench

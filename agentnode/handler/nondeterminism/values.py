@@ -19,7 +19,7 @@ from agentnode.errors import PermanentError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, step_of
 from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.hints import Describer, code_of
+from agentnode.replay.default.hints import Describer, code_of
 from agentnode.replay.run import Run
 from agentnode.replay.threads import BlockingCall, OnLoop
 from coord.common import clock
@@ -67,9 +67,15 @@ class RecordedValues:
 
         function.__name__ = f"ctx.{name}"  # no function of the user has this name
         origin = self._run.origin(function)
-        work = self._perform(_call_of(function, origin), origin, convert)
+        work = self._perform(self._call_of(function, origin), origin, convert)
         work.__name__ = name  # type: ignore[attr-defined]  # for the error if it is never awaited
         return work if self._on_loop else self._run.to_await(work, origin)
+
+    def _call_of(self, function: Callable[..., Any], origin: Origin) -> Call:
+        if not self._run.is_strict:
+            return _call_of(function, origin)
+        names = [one for one in _thread_arguments() if isinstance(one, str | int)]
+        return self._run.step_of(function, names, {}, None, origin.inside)
 
     async def _perform(self, call: Call, origin: Origin, convert: Callable[[str], _T]) -> _T:
         if self._on_loop is None:

@@ -55,10 +55,12 @@ class AroundAttempt:
         """Start the middleware. Call `exit` even if this raises."""
         before = copy_context()
         current_scope.set(self._scope)
+        self._run.is_in_handler = False
         try:
             await self._chain.enter()
         except Exception as error:
             self._scope.abort(error)
+        self._run.is_in_handler = True
         self._scope.variables = set_since(before)
 
     async def exit(self, outcome: Outcome) -> Outcome:
@@ -68,7 +70,7 @@ class AroundAttempt:
             outcome = await concluding if self._on_loop is None else self._on_loop(concluding)
         except (asyncio.CancelledError, TaskCancelledError):
             outcome = _instead_of(outcome, Stopped())
-        error = self._error_of(outcome)
+        error, self._run.is_in_handler = self._error_of(outcome), False
         try:
             failure = await self._chain.exit(error)
         except asyncio.CancelledError:

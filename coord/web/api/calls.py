@@ -18,7 +18,6 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from coord.client import Client
-from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.runs.levels import if_supported
 from coord.client.transport.retry import Deadline
 from coord.common.following_wait import FollowingWait
@@ -127,7 +126,7 @@ def _fill_defaults(message: Any) -> None:
     fill_defaults(message)
     if isinstance(message, task_pb2.ClaimRequest):
         fill_dialect(message)
-        message.journal_format = message.journal_format or JOURNAL_FORMAT  # it resolves pointers
+        message.journal_format = message.journal_format or 3  # the gateway resolves pointers
 
 
 def _fill_trace(message: Any, request: Request) -> None:

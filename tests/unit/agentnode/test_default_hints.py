@@ -1,6 +1,6 @@
 """Default values distinguish step functions that share their code."""
 
-from agentnode.replay.hints import Describer
+from agentnode.replay.default.hints import Describer
 
 
 def state_of(function):

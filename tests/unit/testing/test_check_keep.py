@@ -9,7 +9,7 @@ import pytest
 from agentnode import Agent, Context, Retry, days
 from agentnode.offline import text
 from agentnode.offline.keeping import keep
-from agentnode.replay.changes import parking
+from agentnode.replay.default.changes import parking
 from coord.client import Client, InvalidArgumentError, PermissionDeniedError, TaskState
 from coord.client.tasks.resolving import Foreseen, keep_in_advance
 from coord.core.journal.queries import journal_of

@@ -10,9 +10,9 @@ import pytest
 
 from agentnode import Agent, Context, TaskContext
 from agentnode.replay.calls import Kind
-from agentnode.replay.hints import Hints
 from agentnode.replay.history import History
 from agentnode.replay.idempotency import IdempotencyKeys
+from agentnode.replay.marks import Hints
 from agentnode.replay.slots import Address, Slot
 from coord.client import ClaimedTask, TaskFailedError
 from coord.node.rpc.server import ServerSettings

@@ -117,25 +117,35 @@ def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, 
     """Return the note for a retry from a step. Later steps and decisions are dropped, and so are
     the steps inside it. Actions are passed, which includes a step that has read its idempotency
     key. So are random values, because they may be the keys of such actions."""
+    reason = f"retry from entry {start.number} ({start.key})"
+    return {"reason": reason, "pairs": [], "later": [], **note_from(start.number, entries)}
+
+
+def note_from(start: int, entries: Sequence[JournalEntry]) -> dict[str, Any]:
+    """Return what such a note discards and passes, from the entry with this number on. That need
+    not be a step's."""
     calls = [call for call in map(_call_of, entries) if call is not None]
-    first = next(call for call in calls if call.entry.number == start.number)
-    later = [call for call in calls if call.entry.number > start.number]
+    first = next(
+        (one for one in calls if one.entry.number == start and can_retry_from(one.entry)), None
+    )
+    later = [call for call in calls if call.entry.number >= start]
     keyed = {
         one.key.removeprefix(ASIDE_KEY).removesuffix(_KEY_READ)[:_SAME_CHARS]
         for one in entries
         if is_aside(one) and one.key.endswith(_KEY_READ)
     }
-    repeated, passed = {first.short_name}, {}
-    kept = _siblings(first, later, calls)
+    own, passed = "" if first is None else first.name, {}
+    repeated = set() if first is None else {first.short_name}
+    kept = set() if first is None else _siblings(first, later[1:], calls)
 
     def is_passed(call: _Call) -> bool:
         is_final = call.name[:_SAME_CHARS] in keyed or call.name.startswith(_DRAWS)
-        return call.name != first.name and (call.is_action or (is_final and not call.note))
+        return call.name != own and (call.is_action or (is_final and not call.note))
 
     for call in filter(is_passed, _left_by_retries(calls, entries)):
         passed[call.short_name] = call.entry.number
-    for call in [*_inside(first, calls), *later]:
-        if call.name == first.name or call.name in kept:
+    for call in [*(_inside(first, calls) if first else ()), *later]:
+        if call.name == own or call.name in kept:
             continue
         if is_passed(call):
             passed[call.short_name] = call.entry.number
@@ -145,14 +155,10 @@ def note_for(start: JournalEntry, entries: Sequence[JournalEntry]) -> dict[str, 
     drop = [
         call.entry
         for call in calls
-        if call.short_name in repeated
-        or (call.note == "cancelled" and call.entry.number > start.number)
+        if call.short_name in repeated or (call.note == "cancelled" and call.entry.number >= start)
     ]
-    unread = [e for e in entries if e.state is JournalState.SIGNAL and e.number > start.number]
+    unread = [e for e in entries if e.state is JournalState.SIGNAL and e.number > start]
     return {
-        "reason": f"retry from entry {start.number} ({start.key})",
-        "pairs": [],
-        "later": [],
         "drop": [one.number for one in drop],
         "signals": sorted({one.signal for one in unread if not one.signal.startswith("$")}),
         "passes": sorted(passed.values()),

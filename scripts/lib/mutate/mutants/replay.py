@@ -9,7 +9,7 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 _PROGRAMS: Final = "tests/property/test_replay_programs.py"
 _IDENTITY: Final = "tests/unit/testing/test_replay_identity.py"
 _INVARIANTS: Final = "tests/unit/testing/test_replay_invariants.py"
-_VERIFIER: Final = "agentnode/replay/changes/verifier.py"
+_VERIFIER: Final = "agentnode/replay/default/changes/verifier.py"
 _FAILURES: Final = "tests/unit/testing/test_replay_failures.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -99,7 +99,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "bound-object-is-no-hint",
-        "agentnode/replay/hints.py",
+        "agentnode/replay/default/hints.py",
         "bound.append(function.__self__)",
         "bound.append(None)",
         _IDENTITY,

@@ -8,6 +8,7 @@ journals of Python workers have no dialect, nor have those from before feature l
     format 1   agents of 0.2.0 read entries under plain keys
     format 2   keys may carry hints: steps without a key, recorded failures, concurrent waits
     format 3   outcomes, payloads and inputs may be pointers to large values
+    format 4   runs under the strict replay rules, from feature level 11
 
 The leader releases a task that the log has assigned to the wrong worker, before that worker hears
 of it. This is no rule of the state machine, so it also holds before the feature level is raised,
@@ -37,9 +38,12 @@ _NO_JOURNAL: Final = 0
 _PLAIN_KEYS: Final = 1
 _HINTS: Final = 2
 _POINTERS: Final = 3
+_STRICT: Final = 4
+_STRICT_LEVEL: Final = 11
+_STRICT_HINT: Final = ";!strict;"  # see `agentnode.replay.strict.records`
 _HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.slots`
 _SDK_CALL: Final = re.compile("\x1f[a-z]*;[0-9]*;(step|effect|wait);")  # likewise
-_FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0"}
+_FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0", _STRICT: "0.6.0"}
 
 # Given to a worker that looks like an agent of 0.1.0. Such an agent never writes a journal, so a
 # journal with this mark is from a plain worker that uses the same gRPC library, and may return to
@@ -84,12 +88,12 @@ class Withholding:
         usual = declared or (_PLAIN_KEYS if dialect else _inferred_format(state, claim))
         # Parking declares the worker, which would change the format that is inferred for it.
         parks = state.level >= DIALECTS_LEVEL and bool(dialect or declared)
-        found = {}
+        newest, found = _STRICT if state.level >= _STRICT_LEVEL else _POINTERS, {}
         for task_id, token, _, _ in tasks:
             task = state.tasks.get(serial_of(task_id))
             if task is None or task.lease is None or task.token != token:
                 continue  # a repeated claim names tasks that it has lost since
-            if declared >= _POINTERS and task.dialect == dialect == "":
+            if declared >= newest and task.dialect == dialect == "":
                 continue
             readable = usual or (_PLAIN_KEYS if task.dialect == _UNNAMED else _NO_JOURNAL)
             reason = _foreign_reason(state, task, dialect, readable)
@@ -170,7 +174,12 @@ def _inferred_format(state: State, claim: pb.ClaimRequest) -> int:
 
 def _key_format(state: State, task: Task) -> int:
     """Return the format that the keys of a task's journal need."""
-    if _HINT.search(_keys_of(state, task)):
+    keys = _keys_of(state, task)
+    if state.level >= _STRICT_LEVEL:
+        marks = (one.marks for one in journal_of(state).entries.of(task.serial))
+        if _STRICT_HINT in keys or any(_STRICT_HINT in one for one in marks):
+            return _STRICT
+    if _HINT.search(keys):
         return _HINTS
     journal = journal_of(state).journals.get(task.serial)
     return _PLAIN_KEYS if journal is not None and journal.effects else _NO_JOURNAL

@@ -1,0 +1,143 @@
+"""The plain data that a call is given: its arguments, and the values that its function captures.
+
+A call's identity covers only the arguments of a call without a key. These digests cover the rest,
+so that an outcome is not returned for other data. Objects such as clients are left out."""
+
+from __future__ import annotations
+
+import functools
+import json
+import re
+import zlib
+from collections.abc import Container, Mapping
+from contextlib import suppress
+from itertools import islice
+from types import FunctionType
+from typing import Any, Final
+
+from agentnode.replay.calls import Call, Kind, is_decision
+from agentnode.replay.default.hints import code_of
+from agentnode.replay.functions import (
+    given_values,
+    inner_function,
+    is_of_application,
+    parameter_name,
+)
+from agentnode.replay.identities import given_fields, has_fields
+from agentnode.replay.marks import SCALARS, digest
+
+_MAX_ARGUMENTS: Final = 32
+_ARGUMENT_CHARS: Final = 2
+TARGET_CHARS: Final = 4
+_MAX_MASKED_BYTES: Final = 4_096
+_SAMPLE: Final = 16
+# A date, a time of day, a fraction of a second, or a Unix time from seconds to nanoseconds.
+_TIMES: Final = re.compile(
+    rb"\d{4}-\d\d-\d\d|\d\d?(:\d\d)+(\.\d+)?|\d+\.\d{3,}|\b(1[7-9]|2[0-4])\d{8}(\d{3}){0,3}(\.\d+)?\b"
+)
+
+
+def has_own_key(call: Call) -> bool:
+    """Return whether the application has chosen the key of a call, and not the SDK."""
+    if call.kind is Kind.WAIT:
+        return is_decision(call.args)
+    return bool(call.target) or is_of_application(call)
+
+
+def captured_values(function: Any, shared: Container[int]) -> dict[str, Any]:
+    """Return what a nested function has captured, by name. The objects with the `shared` IDs
+    outlive the run, so they count as globals."""
+    function = inner_function(function)
+    if type(function) is not FunctionType or "<" not in function.__qualname__:
+        return {}
+    if id(function) in shared:
+        return {}
+    code = function.__code__
+    names = reversed(code.co_varnames[: code.co_argcount])
+    found = dict(zip(names, reversed(function.__defaults__ or ()), strict=False))
+    found.update(function.__kwdefaults__ or {})
+    for at in code_of(code, function.__globals__).read_only_cells:
+        with suppress(ValueError):  # it is not assigned yet
+            found[code.co_freevars[at]] = (function.__closure__ or ())[at].cell_contents
+    return {name: one for name, one in found.items() if _is_scalar(one) or id(one) not in shared}
+
+
+def plain_text(value: Any) -> str:
+    """Return a text that depends on the plain data in a value. It is "null" if there is none."""
+    try:
+        return _ENCODER.encode(value)
+    except (TypeError, ValueError, RuntimeError):  # keys that JSON lacks, or a cycle
+        return plain_text(list(value.items())) if _has_flat_keys(value) else "null"
+
+
+def sampled_text(value: Any) -> str:
+    """Like `plain_text`, but in bounded time, for what a closure merely happens to capture. A long
+    container counts by its size and its ends."""
+    if type(value) in (str, bytes) and len(value) > _MAX_MASKED_BYTES:
+        return _long_text(value)
+    if type(value) in (list, tuple, dict) and len(value) > 2 * _SAMPLE:
+        items = value.items() if type(value) is dict else value
+        value = len(value), [*islice(items, _SAMPLE), *islice(reversed(items), _SAMPLE)]
+    return plain_text(value)
+
+
+@functools.lru_cache(2)
+def _long_text(value: str | bytes) -> str:
+    return digest(plain_text(value), 16)
+
+
+def captured_mark(values: Mapping[str, Any]) -> str:
+    """Return the mark for captured values. It does not depend on the names of their variables."""
+    texts = sorted(text for text in map(sampled_text, values.values()) if text != "null")
+    return digest(str(texts)) if texts else ""
+
+
+def target_mark(destination: object, content: bytes = b"") -> str:
+    """Return the `Call.target` of a command. Its second half stands for the content without the
+    parts that look like a time."""
+    head, rest = _TIMES.sub(b"", content[:_MAX_MASKED_BYTES]), content[_MAX_MASKED_BYTES:]
+    masked = f"{zlib.crc32(rest, zlib.crc32(head))}"
+    return digest(plain_text(destination), TARGET_CHARS) + digest(masked, TARGET_CHARS)
+
+
+def argument_marks(call: Call) -> str:
+    """Return a short digest of each argument, by which `changed_argument` can name one."""
+    values = list(given_values(call).values())[:_MAX_ARGUMENTS]
+    return "".join([digest(plain_text(one), _ARGUMENT_CHARS) for one in values])
+
+
+def changed_argument(call: Call, recorded: str) -> str:
+    """Return the name of the first argument that differs from the recorded marks, or ""."""
+    own, size = argument_marks(call), _ARGUMENT_CHARS
+    for at, name in enumerate(given_values(call) if recorded else ()):
+        if own[at * size : (at + 1) * size] != recorded[at * size : (at + 1) * size]:
+            return parameter_name(call, name)
+    return ""
+
+
+def public_attributes(owner: Any) -> dict[str, Any]:
+    """Return the public scalar attributes of an object, and the sizes of its containers."""
+    members = list(getattr(owner, "__dict__", {}).items())
+    sized = ((name, len(one) if type(one) in (list, dict, set) else one) for name, one in members)
+    return {name: one for name, one in sized if _is_scalar(one) and not name.startswith("_")}
+
+
+def _is_scalar(value: object) -> bool:
+    return value is None or isinstance(value, (str, bytes, *SCALARS))
+
+
+def _has_flat_keys(value: Any) -> bool:
+    return isinstance(value, dict) and not all(type(key) is str for key in value)
+
+
+def _stand_in(value: object) -> object:
+    if isinstance(value, bytes | bytearray):
+        return digest(value.decode("latin-1"), 16)
+    if isinstance(value, set | frozenset):
+        return sorted(map(plain_text, value))
+    if has_fields(value):
+        return given_fields(value)
+    return str(value) if isinstance(value, SCALARS) else None
+
+
+_ENCODER: Final = json.JSONEncoder(sort_keys=True, default=_stand_in, separators=(",", ":"))

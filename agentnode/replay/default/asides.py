@@ -1,0 +1,175 @@
+"""What a call records besides its own entry under the default rules: see `history.Aside`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from functools import partial
+from types import FunctionType, MethodType
+from typing import Any, NoReturn, Protocol
+
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import JournalEntry, JournalWrite
+from agentnode.replay import snapshots
+from agentnode.replay.blocking import busy_branches
+from agentnode.replay.calls import Call, Kind
+from agentnode.replay.default.arguments import captured_values, public_attributes
+from agentnode.replay.default.branches import HintedBranches
+from agentnode.replay.default.marking import Marker
+from agentnode.replay.default.mutations import (
+    IMMUTABLE,
+    Containers,
+    OverwrittenError,
+    UnstorableError,
+)
+from agentnode.replay.functions import (
+    given_values,
+    inner_function,
+    is_of_application,
+    parameter_name,
+)
+from agentnode.replay.history import Aside, History
+from agentnode.replay.marks import hints_text
+from agentnode.replay.order import Order
+from agentnode.replay.slots import WAITS_LEVEL, Slot
+
+_MAX_BRANCHES = 256
+_CAPTURED = "captured "  # begins the name of a captured value
+
+
+class _Run(Protocol):
+    held: HeldTask
+    history: History
+    branches: HintedBranches
+    order: Order
+    marker: Marker
+
+    def warn_once(self, subject: str, text: str) -> None: ...
+
+    def lost(self, what: str) -> NoReturn: ...
+
+
+def before_call(run: _Run, call: Call, slot: Slot, *, is_command: bool) -> list[JournalWrite]:
+    """Return the asides to write ahead of a call with hints or generated fields. If an earlier run
+    has made the call, its models get back the values that they had then, such as their IDs."""
+    history, items = run.history, []
+    recorded = slot.failure or history.outcome(slot)
+    # Without a checkpoint, the absence of hints says enough about a wait.
+    is_described = run.marker.checkpoint if call.kind is Kind.WAIT else is_command
+    if slot.hints and is_described and not recorded and Aside.CALL.key(slot) not in history.asides:
+        items.append(Aside.CALL.item(slot, hints_text(slot.hints).encode()))
+    if call.generated and recorded:
+        found = history.asides.get(Aside.GENERATED.key(slot, recorded.entry.fencing_token))
+        values = [] if found is None else json.loads(found.outcome)
+        for (model, name), (recorded_name, data) in zip(call.generated, values, strict=False):
+            if name == recorded_name and snapshots.is_complete(data):
+                vars(model)[name] = snapshots.restore(data, name, run.lost)
+                run.warn_once(
+                    "generated",
+                    f"{type(model).__name__}.{name} gets its recorded value back only at {call}, so"
+                    " code that reads it earlier sees a new one: use ctx.uuid() or ctx.now()",
+                )
+    elif call.generated and run.held.claim.feature_level >= WAITS_LEVEL:
+        values = [[name, snapshots.snapshot(getattr(one, name))] for one, name in call.generated]
+        token = run.held.claim.fencing_token
+        items.append(Aside.GENERATED.item(slot, json.dumps(values).encode(), token))
+    return items
+
+
+class Given:
+    """What a step or effect is given, as it was at the start of the call."""
+
+    def __init__(self, run: _Run, call: Call) -> None:
+        self._run, self._call = run, call
+        values, shared = given_values(call), run.marker.shared
+        if run.marker.program is not None:
+            captured = captured_values(call.function, shared)
+            values |= {_CAPTURED + name: one for name, one in captured.items()}
+        self._containers = Containers(values, shared)
+        self._captured = [one for one in self._containers.roots if one.startswith(_CAPTURED)]
+        self._is_alone = run.branches.is_sequential
+        if not self._is_alone and self._containers.roots and run.order.is_open:
+            run.order.on_quiet = partial(_look_for_busy_branches, run)
+            run.order.resume()
+        function = inner_function(call.function)
+        owner = function.__self__ if type(function) is MethodType else None
+        self._owner = None if id(owner) in shared or isinstance(owner, type) else owner
+        self._attributes = public_attributes(self._owner)
+
+    def watched(self, work: Any) -> Any:
+        """Return an awaitable of the call, in the form in which to await it."""
+        return work
+
+    def changes(self, slot: Slot) -> Sequence[JournalWrite]:
+        """Return the aside for what the call has changed, if it has changed anything."""
+        run = self._run
+        if self._owner is not None and public_attributes(self._owner) != self._attributes:
+            run.warn_once(
+                "object",
+                f"{self._call} changed its object, a {type(self._owner).__name__}. A replayed step"
+                " does not run, so the change is lost after a restart: return the new value",
+            )
+        if not (changed := self._containers.changed):
+            return ()
+        is_own = self._is_alone or not (run.branches.thread or run.branches.has_been_busy)
+        if is_own and run.held.claim.feature_level >= WAITS_LEVEL:
+            record = self._containers.record(changed)
+            return [Aside.CHANGES.item(slot, record, run.held.claim.fencing_token)]
+        if not all(one.startswith(_CAPTURED) for one in changed):
+            run.warn_once(
+                "arguments",
+                f"the arguments of {self._call} changed while it ran. Another branch may have done"
+                " that, so a replay does not repeat it: return the new value",
+            )
+        return ()
+
+    def replay(self, record: bytes) -> str:
+        """Make the recorded changes. Return why the run cannot continue, or ""."""
+        for name, error in self._containers.apply(record, self._present_name).items():
+            is_captured = name.startswith(_CAPTURED)
+            what = name if is_captured else f"argument {parameter_name(self._call, name)!r}"
+            text = (
+                f"{self._call} changed its {what}, and a replay cannot repeat that, because"
+                f" {error}. Return the new value instead"
+            )
+            # Only reading a captured variable is common, and another branch may be the writer.
+            is_doubtful = is_captured and isinstance(error, UnstorableError)
+            if not (is_doubtful or isinstance(error, OverwrittenError)):
+                return text
+            self._run.warn_once("arguments", text)
+        return ""
+
+    def _present_name(self, name: str) -> str:
+        """An edit may have renamed the only container that the function captures."""
+        is_gone = name.startswith(_CAPTURED) and name not in self._captured
+        return self._captured[0] if is_gone and len(self._captured) == 1 else name
+
+
+def _look_for_busy_branches(run: _Run) -> None:
+    """A replay repeats at the same moment only what branches do in reaction to durable calls."""
+    branches = run.branches
+    # Looking at a great many branches after every outcome would take quadratic time.
+    branches.has_been_busy |= branches.count > _MAX_BRANCHES or any(busy_branches(branches))
+    if branches.has_been_busy or branches.alone:
+        run.order.on_quiet = None
+
+
+def given_to(run: _Run, call: Call) -> Given | None:
+    """Return what a call that is about to run could change, or None if that is nothing."""
+    function = call.function
+    is_plain = type(function) is FunctionType and not (function.__closure__ or call.kwargs)
+    if is_plain and IMMUTABLE.issuperset(map(type, call.args)):
+        return None
+    return Given(run, call) if is_of_application(call) else None
+
+
+def recorded_changes(
+    run: _Run, call: Call, slot: Slot, entry: JournalEntry
+) -> Callable[[], str] | None:
+    """Return `Given.replay` for the call that has ended with this entry, if it changed anything."""
+    asides = run.history.asides
+    found = asides.get(Aside.CHANGES.key(slot, entry.fencing_token)) if asides else None
+    if found is None:
+        return None
+    given = Given(run, call)
+    return lambda: given.replay(found.outcome)

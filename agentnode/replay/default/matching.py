@@ -1,0 +1,228 @@
+"""The choice of the journal entry that belongs to a call.
+
+Each call is counted within several groups, from those that share all its hints to those that share
+only its identity. An entry stores these counts. The entry with equal hints and an equal count is
+the call's own. Failing that, the wider groups are tried, in which order decides."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from agentnode.base.ports import ClaimedTask, JournalState
+from agentnode.errors import ReplayError
+from agentnode.replay.calls import Call, Kind, legacy_identities
+from agentnode.replay.default.hints import Code, differ_in_unchanged_code, stable_part
+from agentnode.replay.history import History
+from agentnode.replay.marks import Hints, marks_in
+from agentnode.replay.slots import WAITS_LEVEL, Address, Slot, address_in, shortened
+
+_ONCE: Final = (1, 1, 1, 1, 1, 1)
+
+
+def groups_of(address: Address) -> tuple[Hashable, ...]:
+    """Return the groups in which a call is counted, narrowest first."""
+    who = address.kind, address.named, address.identity
+    if address.named:
+        return (who,)
+    site, branch, function, state, _, _ = address.hints
+    return (
+        (who, site, branch, function, state),
+        (who, branch, function, state),
+        (who, site, stable_part(branch)),
+        (who, "site", site),
+        (who, "function", function),
+        who,
+    )
+
+
+class Request(NamedTuple):
+    """A call that has been counted. `callers` are the user's functions on the stack."""
+
+    call: Call
+    address: Address
+    callers: Sequence[Code]
+
+
+class Matcher:
+    """Assigns slots to the calls of one run. `is_of_another_branch` says whether recorded hints
+    describe a branch of this run other than the given one. `may_answer` can veto a slot."""
+
+    def __init__(
+        self,
+        history: History,
+        claim: ClaimedTask,
+        is_of_another_branch: Callable[[Hints, str], bool],
+        may_answer: Callable[[Slot, Hints], bool],
+    ) -> None:
+        self._may_answer = may_answer
+        self._history = history
+        self._claim = claim
+        self._is_of_another_branch = is_of_another_branch
+        self._counts: dict[Hashable, int] = defaultdict(int)
+        self._firsts: dict[Hashable, Address] = {}
+        self._legacy_counts: dict[str, int] = defaultdict(int)
+        self._index: dict[tuple[Hashable, int], list[Slot]] = {}
+        self._left: dict[Hashable, int] = defaultdict(
+            int
+        )  # slots that no call has taken, by identity
+        self._highest: dict[Hashable, int] = defaultdict(int)  # count, by identity
+        if claim.handover is not None and (found := address_in(claim.handover.wait_key)):
+            history.slot(found[0])
+        for slot in _current_slots(history):
+            address = slot.address
+            groups = groups_of(address)
+            for at in zip(groups, address.counts, strict=True):
+                self._index.setdefault(at, []).append(slot)
+            self._left[groups[-1]] += 1
+            self._highest[groups[-1]] = max(self._highest[groups[-1]], address.counts[-1])
+
+    def count(self, call: Call, hints: Hints, callers: Sequence[Code]) -> Slot | Request:
+        """Count a call that starts, and return its slot. If order has to decide, return a request
+        for `choose` instead. That gives concurrent calls time to take their own entries first."""
+        who, counts = (call.kind, call.named, shortened(call.identity)), self._counts
+        if who not in counts and who not in self._left:
+            # Most identities occur once, so their groups are counted only when they recur.
+            counts[who] = 1
+            first = self._firsts[who] = Address(*who, _ONCE[: 1 if call.named else None], hints)
+            return self._open(call, self._history.slot(first))
+        if (earlier := self._firsts.pop(who, None)) is not None:
+            for group in groups_of(earlier)[:-1]:
+                counts[group] += 1
+        groups = groups_of(Address(*who, (), hints))
+        address = Address(*who, tuple([counts[group] + 1 for group in groups]), hints)
+        found, values = self._index.get((groups[0], address.counts[0]), ()), _values(hints)
+        for slot in sorted(found, key=lambda one: _values(one.address.hints) != values):
+            if not (slot.taken or call.named or self._may_answer(slot, hints)):
+                continue
+            if not slot.taken:
+                for group, count in zip(groups, slot.address.counts, strict=True):
+                    counts[group] = max(counts[group], count)
+                return self._take(call, slot)
+            if self._must_be_replayed(slot):
+                raise ReplayError(
+                    f"the recorded outcome of {call} went to another call with the same name and "
+                    "arguments, because the calls ran in a different order than before. Give each "
+                    "a key="
+                )
+        for group in groups:
+            counts[group] += 1
+        request = Request(call, address, callers)
+        return request if self._left[groups[-1]] and not call.named else self._new(request)
+
+    def choose(self, request: Request) -> Slot:
+        """Return the slot that the order of the calls selects, or a new one."""
+        call, address, _ = request
+        branch, conflict = address.hints.branch, False
+        for at in zip(groups_of(address), address.counts, strict=True):
+            for slot in self._index.get(at, ()):
+                if slot.taken or self._is_of_another_branch(slot.address.hints, branch):
+                    continue
+                if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
+                    conflict = conflict or self._must_be_replayed(slot)
+                elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
+                    return self._adopt(slot, request)
+        if conflict:
+            raise ReplayError(
+                f"{call} was recorded at another line of the same code, so the handler took a "
+                "different path than before. Read the time, random numbers and external data in "
+                "steps, or give the call a key="
+            )
+        return self._new(request)
+
+    def _may_be_own(self, slot: Slot, request: Request) -> bool:
+        recorded, own = slot.address.hints, request.address.hints
+        if recorded.function != own.function and any(
+            recorded.function in code.inner_functions for code in request.callers
+        ):
+            return False  # it belongs to a lambda that still exists next to this one
+        if recorded.site == own.site or self._must_be_replayed(slot):
+            return True
+        # Order says nothing about what a failed attempt did on its way out.
+        if request.call.kind is Kind.WAIT:
+            found = self._history.outcome(slot)
+            if found is None and not slot.dropped:
+                return True  # it is still pending
+            if found is None or found.entry.state is JournalState.TIMED_OUT:
+                return False  # its deadline may be that of another wait
+        return recorded[1:4] == own[1:4] or not self._observed_at(slot)
+
+    def _observed_at(self, slot: Slot) -> int:
+        found = slot.failure or self._history.outcome(slot)
+        return 0 if found is None else found.position
+
+    def _must_be_replayed(self, slot: Slot) -> bool:
+        found = slot.failure or self._history.outcome(slot)
+        if found is None or self._history.is_abandoned(found.position):
+            return False
+        # A retry need not pass through the exception handlers of the attempt that failed.
+        return not slot.address.hints.cleanup or found.entry.attempt == self._claim.attempt
+
+    def _new(self, request: Request) -> Slot:
+        call, address, _ = request
+        who, count = groups_of(address)[-1], address.counts[-1]
+        if (who, count) in self._index:  # the count names the scope of nested calls
+            count = max(self._highest[who], self._counts[who]) + 1
+            self._counts[who] = count
+            address = address._replace(counts=(*address.counts[:-1], count))
+        return self._open(call, self._history.slot(address))
+
+    def _adopt(self, slot: Slot, request: Request) -> Slot:
+        """Take a slot that order has selected. If its failure was dropped, the call takes over only
+        its count, which names the scope of nested calls, and is recorded under its own hints."""
+        call, address, _ = request
+        is_same = slot.address.hints[:-1] == address.hints[:-1]
+        if not slot.dropped or self._observed_at(slot) or is_same:
+            return self._take(call, slot)
+        slot.taken = True
+        counts = (*address.counts[:-1], slot.address.counts[-1])
+        return self._take(call, self._history.slot(address._replace(counts=counts)))
+
+    def _take(self, call: Call, slot: Slot) -> Slot:
+        self._left[groups_of(slot.address)[-1]] -= 1
+        return self._open(call, slot)
+
+    def _open(self, call: Call, slot: Slot) -> Slot:
+        """Find the key of the outcome, which has no hints if it is named or was recorded so."""
+        slot.taken = True
+        left = self._claim.handover
+        if call.named:
+            slot.key = call.identity
+        elif call.kind is Kind.WAIT:
+            plain = _plain_key(call.identity, slot.address.counts[-1])
+            in_use = (Kind.WAIT, plain) in self._history.outcomes or (
+                left and left.wait_key == plain
+            )
+            is_needed = in_use or self._claim.feature_level < WAITS_LEVEL
+            if is_needed and self._history.outcome(slot) is None:
+                slot.key = plain
+        elif self._history.has_plain_steps and slot.failure is None:
+            self._find_legacy_step(call, slot)
+        if call.kind is Kind.WAIT and left is not None and left.wait_key == slot.key:
+            slot.deadline_ms = left.wait_deadline_ms or slot.deadline_ms
+        return slot
+
+    def _find_legacy_step(self, call: Call, slot: Slot) -> None:
+        for identity in legacy_identities(call):
+            self._legacy_counts[identity] += 1
+            key = _plain_key(identity, self._legacy_counts[identity])
+            if (Kind.STEP, key) in self._history.outcomes and self._history.outcome(slot) is None:
+                slot.key = key
+
+
+def _values(hints: Hints) -> str:
+    return marks_in(hints.marks).values
+
+
+def _current_slots(history: History) -> Iterator[Slot]:
+    """Yield the slots, except empty ones whose count another call has adopted since."""
+    latest = {(one[:3], one.counts[-1]): slot for one, slot in history.slots.items()}
+    for address, slot in history.slots.items():
+        is_empty = slot.dropped and slot.failure is None and history.outcome(slot) is None
+        if not is_empty or latest[address[:3], address.counts[-1]] is slot:
+            yield slot
+
+
+def _plain_key(identity: str, count: int) -> str:
+    return identity if count == 1 else f"{identity}#{count}"

@@ -1,0 +1,122 @@
+"""The branches of a strict run, and which of them may still make a call."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections.abc import Container, Iterator
+from enum import IntEnum
+from types import FrameType
+from typing import Any, Final
+
+from agentnode.replay import timeouts
+from agentnode.replay.blocking import is_joining, is_sleeping, suspended_frames
+from agentnode.replay.branches import THREAD, Branch, Branches
+from agentnode.replay.scope import current_step
+
+_POOL: Final = "concurrent.futures.thread"
+_IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
+_GATE: Final = "agentnode.handler.context"  # a thread blocks there for every durable call
+
+
+class Activity(IntEnum):
+    """What the branches outside durable calls are doing. The highest one counts."""
+
+    NONE = 0
+    BUSY = 1
+    SLEEPING = 2
+    ACQUIRING = 3  # a permit or a thread of a pool
+
+
+class NumberedBranches(Branches):
+    """Numbers the branches in the order in which they start. A job that another thread runs for a
+    plain handler is a branch too."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._started = 0
+        self._jobs = threading.local()
+        self._fan_outs: dict[tuple[object, object], int] = {}
+        self._threads: set[int] = set()
+
+    def adopted(self, work: Any) -> Any:
+        step = current_step()
+        return work if step is None or step.given is None else step.given.watched(work)
+
+    def _hint_of(self, parent: Branch, frame: FrameType) -> str:
+        if current_step() is not None:
+            return THREAD  # a replayed step starts no tasks, so these must not count
+        self._started += 1
+        return str(self._started)
+
+    def calling(self) -> Branch:
+        """Return the branch of the current task or thread."""
+        if not self.thread:
+            return self.of(asyncio.current_task()) if self._others else self.root
+        if threading.get_ident() == self.thread:
+            return self.root
+        self.has_other_threads = True
+        self._threads.add(threading.get_ident())
+        job, queue = _job_in(sys._getframe())
+        found: Branch | None = getattr(self._jobs, "branch", None)
+        if found is None or found.work is not job:
+            found = self._jobs.branch = Branch(THREAD, self.root, job)
+            # A queued job was started with the others that run its function in its pool.
+            found.began_at = self._fan_outs.setdefault((queue, job.f_code), self.events)
+        return found
+
+    def activity(self, in_calls: Container[object]) -> Activity:
+        """Return what the branches do, except for the tasks that are `in_calls`."""
+        if self.thread:
+            return max(self._of_threads(), default=Activity.NONE)
+        others = ((task, one) for task, one in self.tasks() if task not in in_calls)
+        return max((_of_task(task, one) for task, one in others), default=Activity.NONE)
+
+    def _of_threads(self) -> Iterator[Activity]:
+        """A pool's threads are not known until they make a call, so those of all pools count."""
+        older = {one.ident for one in self._older_threads}
+        named = {one.ident: one.name for one in threading.enumerate()}
+        for thread, top in sys._current_frames().items():
+            frames = list(_frames_from(top))
+            modules = [str(one.f_globals.get("__name__")) for one in frames]
+            is_own = thread == self.thread or thread in self._threads
+            is_new = thread not in older and not named.get(thread, "").startswith("task-")
+            if not (is_own or is_new or _POOL in modules):
+                continue
+            if _GATE in modules and modules[0].startswith(_IDLE):
+                queue = _job_in(top)[1]
+                if is_own and queue is not None and not queue.empty():
+                    yield Activity.ACQUIRING
+            elif any(one.f_code.co_name == "acquire" for one in frames):
+                yield Activity.ACQUIRING if is_own else Activity.BUSY
+            elif not modules[0].startswith(_IDLE):
+                yield Activity.SLEEPING if is_own else Activity.BUSY
+
+
+def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
+    if task.done():
+        return Activity.NONE
+    if any(one.f_code.co_name.startswith("acquire") for one in suspended_frames(branch)):
+        return Activity.ACQUIRING
+    if is_sleeping(branch) or timeouts.is_waiting_with_timeout(branch):
+        return Activity.SLEEPING
+    return Activity.NONE if is_joining(task, branch) else Activity.BUSY
+
+
+def _frames_from(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _job_in(innermost: FrameType) -> tuple[FrameType, Any]:
+    """Return the outermost frame of a thread's present job, and the queue of its pool, if any."""
+    job, queue = innermost, None
+    for frame in _frames_from(innermost):
+        module = frame.f_globals.get("__name__")
+        if module == _POOL and frame.f_code.co_name == "_worker":
+            queue = frame.f_locals.get("work_queue")
+        elif module not in (_POOL, "threading"):
+            job = frame
+    return job, queue

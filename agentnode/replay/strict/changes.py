@@ -1,0 +1,137 @@
+"""Detects a step that changes its data. A replayed step does not run, so the change would be lost.
+
+While other branches run, they may change the same data. A coroutine's own changes are those that
+happen between its awaits, in its tasks, or while it awaits a thread."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import inspect
+from collections import deque
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from operator import is_
+from typing import Any
+
+from agentnode.base.ports import JournalWrite
+from agentnode.replay.calls import Call
+from agentnode.replay.functions import inner_function, parameter_name
+from agentnode.replay.identities import has_fields
+from agentnode.replay.slots import Slot
+from agentnode.replay.strict.data import CAPTURED, FUNCTION, OWNER, Data, Reader, UnusableError
+
+Report = Callable[[Call, Slot, str], Sequence[JournalWrite]]
+"""Called with the name of what a call has changed. It returns items to write, or raises."""
+
+
+class Watch:
+    """The data of one call, as it was when its function started."""
+
+    def __init__(self, call: Call, application: str, report: Report, *, is_alone: bool) -> None:
+        self._call, self._application, self._report = call, application, report
+        self._is_alone = is_alone
+        self._before: Data = call.data if is_alone else self._read()
+        self._holders = [] if is_alone else _holders_of(call, self._before, Reader(application))
+        self._contents = gc.get_referents(*self._holders)
+        self._is_author = True  # unless its coroutine is watched, any change is its own
+        self._is_watched = False
+
+    def _read(self) -> Data:
+        call, reader = self._call, Reader(self._application)
+        return reader.read(reader.values_of(call.function, call.args, call.kwargs))
+
+    def watched(self, work: Any) -> Any:
+        """Return a coroutine of the call, in the form in which to run it."""
+        if self._is_alone or not inspect.iscoroutine(work):
+            return work
+        if not self._is_watched:
+            self._is_watched, self._is_author = True, False
+            self.look(is_own=True)
+        return _Watched(work, self)
+
+    def look(self, *, is_own: bool) -> None:
+        """Note the changes since the last look. This compares references only, so it is cheap."""
+        now, old = gc.get_referents(*self._holders), self._contents
+        if len(now) != len(old) or not all(map(is_, now, old)):
+            self._is_author |= is_own
+            self._holders = _holders_of(self._call, self._before, Reader(self._application))
+            self._contents = gc.get_referents(*self._holders)
+
+    def changes(self, slot: Slot) -> Sequence[JournalWrite]:
+        """Report a change that the call has made."""
+        if not self._is_author:
+            return ()
+        before = dict(zip(self._before.values, self._before.checksums, strict=True))
+        before.pop(FUNCTION, None)
+        try:
+            data = self._read()
+        except UnusableError:
+            return self._report(self._call, slot, "its data")
+        now = dict(zip(data.values, data.checksums, strict=True))
+        for name in before | now:
+            if before.get(name) != now.get(name):
+                return self._report(self._call, slot, described(self._call, name))
+        return ()
+
+
+def described(call: Call, name: str) -> str:
+    """Return how messages refer to one of the values of a call."""
+    if name == OWNER:
+        return "an attribute of its object"
+    if name.startswith(CAPTURED):
+        return f"the captured variable {name.removeprefix(CAPTURED)!r}"
+    return "its function" if name == FUNCTION else f"its argument {parameter_name(call, name)!r}"
+
+
+def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
+    """Return the mutable objects in the data of a call."""
+    closure = getattr(inner_function(call.function), "__closure__", None) or ()
+    found: dict[int, object] = {id(cell): cell for cell in closure}
+    todo = list(data.values.values())
+    while todo:
+        value = todo.pop()
+        if type(value) in (str, int, float) or id(value) in found or isinstance(value, type):
+            continue
+        is_container = isinstance(value, list | dict | set | tuple | deque)
+        if is_container or has_fields(value) or not reader.is_library(type(value)):
+            found[id(value)] = value
+            todo += gc.get_referents(value)
+    return list(found.values())
+
+
+class _Watched(Coroutine[Any, Any, Any], Generator[Any, Any, Any]):
+    """A coroutine whose changes a `Watch` tells from those of others. It has the attributes by
+    which the SDK follows a chain of awaits."""
+
+    def __init__(self, work: Any, watch: Watch) -> None:
+        self.cr_await, self._watch = work, watch
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.cr_await, name)
+
+    def __await__(self) -> Generator[Any, Any, Any]:
+        return self
+
+    def send(self, value: Any) -> Any:
+        return self._resume(self.cr_await.send, value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._resume(self.cr_await.throw, *error)
+
+    def close(self) -> None:
+        self.cr_await.close()
+
+    def _resume(self, resume: Callable[..., Any], *args: Any) -> Any:
+        self._watch.look(is_own=self._awaits_thread())
+        try:
+            return resume(*args)
+        finally:
+            self._watch.look(is_own=True)
+
+    def _awaits_thread(self) -> bool:
+        work = self.cr_await
+        while (code := getattr(work, "cr_code", None)) is not None:
+            if code is asyncio.to_thread.__code__:
+                return work.cr_await is not None
+            work = work.cr_await
+        return False

@@ -1,0 +1,58 @@
+"""The effects of a strict run. A key names one effect, and an effect whose outcome is unknown is
+not made again under another key."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+
+from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.replay.calls import Call
+from agentnode.replay.marks import Hints
+from agentnode.replay.strict.identity import code_of
+
+
+class EffectKeys:
+    """`recorded` has the entries of earlier executions, with their hints."""
+
+    def __init__(self, recorded: dict[str, tuple[JournalEntry, Hints]]) -> None:
+        self._recorded = recorded
+        self._used: dict[str, Hashable] = {}
+        self._unknown: dict[Hashable, str] = {}  # the key of each such effect
+
+    def is_reused(self, call: Call) -> bool:
+        """Note an effect, and return whether this execution has used its key for another one."""
+        return self._used.setdefault(call.identity, _what(call)) != _what(call)
+
+    def other_entry(self, call: Call) -> JournalEntry | None:
+        """Return the entry that has an effect's key, if it was recorded with other data."""
+        entry, hints = self._recorded.get(call.identity, (None, Hints()))
+        return entry if hints.state != call.data.digest else None
+
+    def ended(self, call: Call, error: BaseException | None) -> None:
+        """Note how an effect has ended."""
+        if error is None or (isinstance(error, Exception) and call.had_no_effect(error)):
+            if self._unknown.get(_what(call)) == call.identity:
+                del self._unknown[_what(call)]
+        else:
+            self._unknown.setdefault(_what(call), call.identity)
+
+    def objection(self, call: Call) -> str:
+        """Return why an effect without a record may not proceed, or ""."""
+        entry = self.other_entry(call)
+        if entry is not None and entry.state is not JournalState.EFFECT_NOT_DONE:
+            return (
+                f"{call} has other data ({call.data.digest[:8]}) than in entry {entry.number},"
+                " which may have happened. --keep continues with that entry. To act again, give the"
+                " effect another key"
+            )
+        key = self._unknown.get(_what(call), call.identity)
+        if key == call.identity:
+            return ""
+        return (
+            f"{call} has the same function and data as effect {key!r}, whose outcome is unknown, so"
+            " it could act twice. Check whether that has happened: --keep lets the new effect run"
+        )
+
+
+def _what(call: Call) -> Hashable:
+    return call.data.digest, code_of(call)

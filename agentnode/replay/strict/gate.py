@@ -1,0 +1,289 @@
+"""The gate holds each call of a replay until its judge lets it proceed, and notices when no branch
+can continue. It supplies what only the running handler knows, and decides nothing about records."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import JournalWrite
+from agentnode.base.services import ContextServices
+from agentnode.errors import TaskSuspended
+from agentnode.replay import calls
+from agentnode.replay.branches import Branch, Origin
+from agentnode.replay.journal import Journal, Written
+from agentnode.replay.order import Order, Turn
+from agentnode.replay.slots import Slot
+from agentnode.replay.strict.branches import Activity, NumberedBranches
+from agentnode.replay.strict.judge import Call, Difference, Judge, Record
+from agentnode.replay.strict.records import Past, Remark, Stored
+
+_POLL_S: Final = (0.01, 1.0)  # a quarter of the time without progress, within these bounds
+_SETTLING_S: Final = 1.0  # a thread looks idle until it has woken up
+# How long a replay waits for a branch that awaits something other than a durable call. This doubles
+# with each stall, so a slow branch gets through in the end.
+_PATIENCE_S: Final = {Activity.BUSY: 10.0, Activity.ACQUIRING: 10.0, Activity.SLEEPING: 60.0}
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class Visit(Call):
+    """One call, from its start until the handler has its outcome."""
+
+    call: calls.Call
+    slot: Slot
+    origin: Origin
+    caller: Branch
+    task: asyncio.Task[Any] | None
+    scope: str  # the mark of the enclosing step
+    began_after: str  # see `StrictRun.describe_cancellation`
+    judge: Judge | None = None
+    turn: Turn | None = None  # while it waits at the gate, or for its cancellation
+
+    def __str__(self) -> str:
+        return str(self.call)
+
+
+class _Run(Protocol):
+    held: HeldTask
+    services: ContextServices
+    journal: Journal
+    order: Order
+
+    @property
+    def branches(self) -> NumberedBranches: ...
+
+    def check(self) -> None: ...
+
+    def differs(self, difference: Difference) -> None: ...
+
+    def stalls(self, record: Record) -> None: ...
+
+
+class Gate:
+    """`enter`, `is_open_for` and `leave` need the run's `lock`, and work in any thread. The rest
+    belongs to the event loop."""
+
+    def __init__(self, run: _Run, past: Past, lock: threading.Lock) -> None:
+        self._run, self.past, self._lock = run, past, lock
+        self._judges: dict[str, Judge] = {}
+        self._visits: dict[Visit, None] = {}
+        self._waiting: set[Visit] = set()
+        self._progress = 0
+        self._watcher: asyncio.Task[None] | None = None
+        self._ending: Turn | None = None  # while the handler's result waits
+        self._remarks = itertools.count(1)
+        self.unbound: set[str] = set()  # see `Judge` for these scopes
+
+    def judge_of(self, scope: str) -> Judge | None:
+        """Return the judge for the calls inside a step, unless none of them is recorded."""
+        if scope not in self._judges and (records := self.past.records.get(scope)):
+            is_binding = scope not in self.unbound
+            self._judges[scope] = Judge(records, self.past.notes, is_binding=is_binding)
+        return self._judges.get(scope)
+
+    def remark(self, remark: Remark, content: object) -> JournalWrite:
+        """Return the item that writes a remark."""
+        return remark.item(content, next(self._remarks), self._run.held.claim.fencing_token)
+
+    # ---- calls
+
+    def enter(self, visit: Visit, *other_ids: str) -> None:
+        """Give a call its record, if it has one."""
+        if (judge := self.judge_of(visit.scope)) is not None:
+            judge.make(visit, *other_ids)
+            _take_slot(visit)
+            visit.judge = judge
+            self._visits[visit] = None
+            self._changed()
+
+    def leave(self, visit: Visit) -> None:
+        """Note that the handler has observed the end of a call."""
+        if visit.judge is not None:
+            visit.judge.end(visit)
+            del self._visits[visit]
+            self._changed()
+
+    def cancel(self, visit: Visit) -> None:
+        """See `Judge.cancel`."""
+        assert visit.judge is not None
+        visit.judge.cancel(visit)
+        self._changed()
+
+    def read(self, judge: Judge, record: Record) -> None:
+        """Let a record count as reached and observed."""
+        call = Call(id=record.id, name=record.name)
+        judge.make(call)
+        judge.end(call)
+        self._changed()
+
+    def is_open_for(self, visit: Visit) -> bool:
+        """Return whether a call needs no `hold`."""
+        return visit.judge is None or (visit.judge.may_proceed(visit) and not visit.must_move)
+
+    async def hold(self, visit: Visit) -> None:
+        """Return when a call may proceed. Raises the run's suspension if it parks instead."""
+        assert visit.judge is not None
+        with self._lock:
+            if visit.judge.may_proceed(visit):
+                visit.turn = Turn()
+                self._let_in(visit)
+            else:
+                visit.judge.hold(visit)
+        await self.wait(visit)
+
+    async def wait(self, visit: Visit) -> None:
+        """Wait for a call's turn. For a call that the judge does not hold, that never comes, and
+        only a cancellation ends the wait."""
+        turn = visit.turn = visit.turn or Turn()
+        self._waiting.add(visit)
+        self._watch()
+        try:
+            await turn.wait()
+        finally:
+            turn.finish()
+            visit.turn = None
+            self._waiting.discard(visit)
+
+    async def finish(self) -> None:
+        """Return when every record is reached, so that the handler's result may count."""
+        judge = self.judge_of("")
+        if judge is not None and any(judge.unreached()):
+            self._ending = Turn()
+            self._watch()
+            await self._ending.wait()
+
+    def close(self, error: Callable[[], BaseException] | None) -> None:
+        """End all waiting, with an error or by letting the calls proceed."""
+        for turn in [*[one.turn for one in self._waiting], self._ending]:
+            if turn is not None:
+                turn.finish(None if error is None else error())
+
+    def _changed(self) -> None:
+        self._progress += 1
+        if self._run.branches.has_other_threads:
+            with contextlib.suppress(RuntimeError):  # the worker has ended
+                self._run.services.loop.call_soon_threadsafe(self._release_with_lock)
+        elif self._waiting or self._ending:
+            self._release()
+
+    def _release_with_lock(self) -> None:
+        with self._lock:
+            self._release()
+
+    def _release(self) -> None:
+        for judge in self._judges.values():
+            for visit in judge.release():
+                assert isinstance(visit, Visit)
+                self._let_in(visit)
+        if self._ending is not None and not any(self._judges[""].unreached()):
+            self._ending.finish()
+
+    def _let_in(self, visit: Visit) -> None:
+        """A call that is not replayed first lets the handler react to the last outcome, which may
+        cancel it."""
+        turn, order, journal = visit.turn, self._run.order, self._run.journal
+        if turn is None:
+            return
+        if visit.must_move and visit.record is not None:
+
+            def moved(result: Written | Exception) -> None:
+                if isinstance(result, Exception):
+                    turn.finish(result)
+                else:
+                    order.add(turn, result.recorded.position)
+
+            journal.submit([self.remark(Remark.MOVED, visit.record.id)], moved)
+        elif visit.is_replayed:
+            turn.finish()
+        else:
+            order.add(turn, journal.inherited + 0.5)
+
+    # ---- when no branch can continue
+
+    def _watch(self) -> None:
+        if self._watcher is None:
+            self._watcher = self._run.journal.start(self._poll())
+
+    async def _poll(self) -> None:
+        """Polls are added up, because a debugger or other replays may delay them for any time."""
+        idle_s, progress = 0.0, -1
+        try:
+            while self._waiting or (self._ending and not self._ending.done):
+                await asyncio.sleep(pause_s := min(max(idle_s / 4, _POLL_S[0]), _POLL_S[1]))
+                await self._run.order.drained()
+                self._run.check()
+                idle_s = idle_s + pause_s if progress == self._progress else 0.0
+                progress = self._progress
+                with self._lock:
+                    for scope in list(self._judges) if idle_s else ():
+                        self._examine(scope, idle_s)
+        except (Exception, TaskSuspended) as error:
+            self.close(lambda error=error: error)  # type: ignore[misc]
+        finally:
+            self._watcher = None
+
+    def _examine(self, scope: str, idle_s: float) -> None:
+        judge, ending = self._judges[scope], self._ending if not scope else None
+        visits = [one for one in self._visits if one.scope == scope]
+        waiting = [one for one in visits if one in self._waiting]
+        if (record := judge.awaited()) is None or not (waiting or ending):
+            return
+        if len(waiting) < len(visits) and not ending:
+            self._progress += 1  # a call is running, after which its branch may reach the record
+            return
+        if record.is_follow_up and judge.can_defer(record):
+            self._defer(judge, only_follow_ups=True)
+            return
+        activity = self._activity(record, visits, ending is not None)
+        if activity is Activity.ACQUIRING and judge.can_defer(record) and idle_s >= _SETTLING_S:
+            self._defer(judge, only_follow_ups=False)
+        elif activity is None or (
+            activity is Activity.NONE and (idle_s >= _SETTLING_S or not self._run.branches.thread)
+        ):
+            self._resolve(judge, judge.difference(record))
+        elif activity and idle_s >= _PATIENCE_S[activity] * 2 ** self.past.stalls[record.id]:
+            self._run.stalls(record)
+
+    def _activity(self, record: Record, visits: list[Visit], is_ending: bool) -> Activity | None:
+        """Return None if the record belongs to the handler's own task, which cannot make it now."""
+        branches = self._run.branches
+        is_root_held = is_ending or any(one.caller is branches.root for one in visits)
+        if is_root_held and not record.branch and record.call is None:
+            return None
+        waits = [one for one in self._visits if one.call.kind is calls.Kind.WAIT]
+        tasks = {one.task for one in (*visits, *waits)}
+        if is_ending:
+            tasks.update(task for task, one in branches.tasks() if one is branches.root)
+        return branches.activity(tasks)
+
+    def _defer(self, judge: Judge, *, only_follow_ups: bool) -> None:
+        ids = [one.id for one in judge.defer(only_follow_ups=only_follow_ups)]
+        self._run.journal.submit([self.remark(Remark.DEFERRED, ids)], lambda _: None)
+        self._progress += 1
+        self._release()
+
+    def _resolve(self, judge: Judge, difference: Difference) -> None:
+        visit = difference.call
+        if not (isinstance(visit, Visit) and judge.follow(difference)):
+            self._run.differs(difference)
+            return
+        kept = [visit.id, self.past.notes.kept[visit.id]]
+        self._run.journal.submit([self.remark(Remark.KEPT, kept)], lambda _: None)
+        _take_slot(visit)
+        self._progress += 1
+        if judge.release_early(visit):
+            self._let_in(visit)
+
+
+def _take_slot(visit: Visit) -> None:
+    """Use the slot of a record that an operator has given to another call."""
+    record = visit.record
+    if isinstance(record, Stored) and record.slot.key != visit.slot.key:
+        visit.slot = record.slot
+        visit.slot.taken = True

@@ -1,0 +1,176 @@
+"""The identity of a call in a strict run: its enclosing step, its kind, its name, a digest of its
+data, and its count among equal calls. No rule reads a function's body or its call site.
+
+The application's steps and waits are stored under that identity, even if they have a key. Effects
+and the SDK's own calls are stored under their plain keys."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import defaultdict, deque
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from types import FunctionType
+from typing import Any, Final, NoReturn
+
+import pydantic
+import pydantic_core
+
+from agentnode.base.mistakes import missing_function, not_a_function
+from agentnode.errors import PermanentError
+from agentnode.replay.calls import CHILD, Call, Kind, check_key, is_decision, name_of
+from agentnode.replay.functions import inner_function, key_parameter, takes_key
+from agentnode.replay.history import History
+from agentnode.replay.marks import Hints, digest, scope_in
+from agentnode.replay.outcomes import return_type
+from agentnode.replay.slots import Address, Slot, shortened
+from agentnode.replay.strict.data import FUNCTION, Data, OpaqueError, Reader, UnusableError, within
+from agentnode.replay.strict.records import SLEEP
+
+_ADAPTERS: Final = "coord.integrations."
+_MAX_NAME_CHARS: Final = 100  # a board's call adds its key, and the whole is never shortened
+_NO_KEYWORDS: Final[Mapping[str, Any]] = {}
+
+
+class Identities:
+    """Identifies the calls of one run. `reject` ends the task with a message."""
+
+    def __init__(
+        self, application: str, history: History, reject: Callable[[str], NoReturn]
+    ) -> None:
+        self.application = application
+        self._history, self._reject = history, reject
+
+    def step(
+        self,
+        function: Callable[..., Any] | None,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+        inside: str,
+    ) -> Call:
+        """Return the call of a step or command. Raises PermanentError if a command's arguments
+        can only be identified by their serialized form."""
+        if function is None:
+            function = missing_function
+        elif not callable(function):
+            raise not_a_function("step", function)
+        in_thread = function is asyncio.to_thread and bool(args) and callable(args[0])
+        if in_thread:
+            function, args = args[0], args[1:]
+        name = name_of(function) if key is None else check_key(key)
+        module = str(getattr(inner_function(function), "__module__", ""))
+        returns = return_type(function, name)
+        call = Call(Kind.STEP, name, True, returns, function, args, kwargs, False, in_thread)
+        if key is not None and module.startswith(_ADAPTERS):
+            return call  # an adapter checks its own steps
+        is_own = module.startswith("agentnode.") and "<" in getattr(function, "__qualname__", "")
+        if key is not None and not is_own and takes_key(call):
+            self._reject(key_parameter(call))
+        if is_own and name.startswith(CHILD) and type(args[0]) is dict:
+            data = self._data(call._replace(args=(), kwargs=args[0]), is_complete=True)
+        else:
+            data = self._data(call, is_complete=is_own)
+        return _named_after(call, name, data, inside)
+
+    def other(self, call: Call) -> Call:
+        """Return the final form of an effect or a wait."""
+        if call.kind is Kind.EFFECT:
+            if call.function is asyncio.to_thread and call.args and callable(call.args[0]):
+                function, *args = call.args
+                returns = return_type(function, call.identity)
+                call = call._replace(function=function, args=args, returns=returns, in_thread=True)
+            return call._replace(data=self._data(call, {FUNCTION: name_of(call.function)}))
+        if call.duration_ms is not None:
+            data = Reader("").read({"duration_ms": call.duration_ms})
+            return _named_after(call, call.identity if call.named else SLEEP, data, "")
+        if call.named and is_decision(call.args):
+            return _named_after(call, call.identity, Reader("").read({"signals": call.args}), "")
+        return call
+
+    def _data(
+        self, call: Call, more: Mapping[str, Any] = _NO_KEYWORDS, *, is_complete: bool = False
+    ) -> Data:
+        reader = Reader(self.application, self._check_generated, is_complete=is_complete)
+        try:
+            values = reader.values_of(call.function, call.args, call.kwargs)
+            return reader.read({**more, **values} if more else values)
+        except OpaqueError as error:
+            raise PermanentError(f"a {error} is not plain data") from None
+        except UnusableError as error:
+            self._reject(f"the data of {call} includes {error}")
+
+    def _check_generated(self, model: Any, name: str) -> None:
+        """The values that were generated for a payload, a signal or a message are recorded."""
+        factory, value = type(model).model_fields[name].default_factory, getattr(model, name, None)
+        if factory is None or isinstance(value, list | dict | set):  # the handler may fill these
+            return
+        try:
+            if factory() == value or isinstance(value, pydantic.BaseModel):  # it has its own fields
+                return
+            text = json.dumps(pydantic_core.to_jsonable_python(value)).encode()
+        except (TypeError, ValueError):  # the factory needs the other fields, or this is no data
+            return
+        if not any(text in one for one in self._history.generated.values()):
+            raise UnusableError(
+                f"{type(model).__name__}.{name}, whose default_factory would give a replay another"
+                " value. Set the field from ctx.uuid() or ctx.now(), or create the object in a step"
+            )
+
+
+def _named_after(call: Call, name: str, data: Data, inside: str) -> Call:
+    if len(name) > _MAX_NAME_CHARS:
+        name = name[: _MAX_NAME_CHARS - 12] + digest(name, 12)
+    identity = f"{name}:{within(inside, data.digest) if inside else data.digest}"
+    return call._replace(identity=identity, named=False, data=data)
+
+
+def code_of(call: Call) -> object:
+    """Return what tells the lambdas of one execution apart, which all have the same name."""
+    function = inner_function(call.function)
+    is_lambda = type(function) is FunctionType and function.__name__ == "<lambda>"
+    # The compiler duplicates `finally` blocks, but equal code objects compare equal.
+    return function.__code__ if is_lambda else None
+
+
+class Counts:
+    """Counts equal calls, and gives each its slot."""
+
+    def __init__(self, history: History) -> None:
+        self._history = history
+        self._next: dict[Hashable, int] = {}
+        self._recorded: dict[Hashable, dict[int, Slot]] = defaultdict(dict)
+        self._of_branch: dict[Hashable, deque[Slot]] = defaultdict(deque)
+        for address, slot in sorted(history.slots.items(), key=lambda one: one[0].counts):
+            who = _who(address.kind, address.named, address.identity, address.hints)
+            self._recorded[who][address.counts[-1]] = slot
+            if not address.named:
+                self._of_branch[who, address.hints.branch].append(slot)
+
+    def slot_of(self, call: Call, hints: Hints) -> Slot:
+        """Return the slot of the next such call. Equal calls are interchangeable, but a branch gets
+        its own back if it can, since `ctx.now()` and `ctx.uuid()` take no key."""
+        identity = shortened(call.identity)
+        who = _who(call.kind, call.named, identity, hints)
+        recorded, own = self._recorded.get(who), self._of_branch.get((who, hints.branch))
+        while own and own[0].taken:
+            own.popleft()
+        if own:
+            slot = own.popleft()
+        else:
+            count = self._next.get(who, 1)
+            while recorded and count in recorded and recorded[count].taken:
+                count += 1
+            self._next[who] = count + 1
+            found = recorded.get(count) if recorded else None
+            address = Address(call.kind, call.named, identity, (count,), hints)
+            slot = found or self._history.slot(address)
+        slot.taken = True
+        if call.named:
+            slot.key = call.identity
+        return slot
+
+
+def _who(kind: Kind, named: bool, identity: str, hints: Hints) -> Hashable:
+    """The digest of a call without a key includes its enclosing step."""
+    return (kind, identity, hints.state, scope_in(hints)) if named else (kind, identity)

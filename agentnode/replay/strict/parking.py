@@ -1,0 +1,103 @@
+"""Why a strict run parks, and the note that tells an operator what each decision would do.
+
+`coord task resolve` shows the note, and `records.Past` reads it together with the decision."""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from agentnode.replay.calls import APPROVAL, CHILD, Kind
+from agentnode.replay.strict.changes import described
+from agentnode.replay.strict.data import Data
+from agentnode.replay.strict.gate import Visit
+from agentnode.replay.strict.judge import Difference, Keep
+from agentnode.replay.strict.records import Past, Stored
+from coord.client.journal_types import SKIPPED_DECISION
+from coord.client.tasks.recovery.rewinding import note_from
+
+_ROLL_BACK: Final = "Roll back the code or the setting, or guard the change with ctx.patched"
+_IF_UNCHANGED: Final = (
+    "If nothing has changed, the handler reads something outside a step that varies, such as the"
+    " time, a random number or the order of a set"
+)
+_NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": []}
+
+
+class Change(NamedTuple):
+    """`first` is the record from which a rerun starts. Without a `difference`, `--keep` accepts
+    the reason as it is."""
+
+    reason: str
+    first: Stored | None = None
+    difference: Difference | None = None
+
+
+def change_of(difference: Difference) -> Change:
+    """Describe a replay that cannot continue."""
+    record, visit, keep = difference
+    assert isinstance(record, Stored)
+    if not isinstance(visit, Visit):
+        what = f"the handler ends, but {record} was skipped"
+    elif visit.record is record:
+        what = f"the handler cancelled {record}, but now waits for it"
+    elif visit.record is not None:
+        what = f"{visit} comes next, but {record} was skipped"
+    elif visit.name == record.name:
+        what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
+    else:
+        what = f"{visit} is new, and comes in place of {record}"
+    sentences = [what, _ROLL_BACK, _IF_UNCHANGED]
+    if keep is Keep.NOTHING and record.is_decision:
+        sentences.insert(1, f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection")
+    elif keep is Keep.NOTHING and not record.has_outcome:
+        sentences.insert(1, "Its outcome is unknown: check whether it has happened")
+    elif keep is Keep.INSERT:
+        sentences.insert(1, "--keep lets the new call run")
+    elif keep is Keep.SKIP:
+        sentences.insert(1, "--keep continues without it")
+    return Change(". ".join(sentences), record, difference)
+
+
+def _entry(record: Stored) -> str:
+    return f"entry {record.number}" if record.number else str(record)
+
+
+def _other_data(visit: Visit, record: Stored) -> str:
+    data, name = visit.call.data, visit.name.partition(" ")[2]
+    if name.startswith(APPROVAL):
+        return "other content"
+    if visit.data == record.data:
+        return "another count of equal calls"
+    is_own = visit.call.internal or bool(visit.call.target) or name.startswith("board.")
+    if not isinstance(data, Data) or not record.data or (is_own and not name.startswith(CHILD)):
+        return "other data"
+    names = data.changed_since(record.data)
+    if len(names) != 1:
+        return "other data"
+    if visit.call.kind is Kind.WAIT:
+        return "another duration" if names == ["duration_ms"] else "other signals"
+    return f"another value for {described(visit.call, names[0])}"
+
+
+def note_of(change: Change, past: Past, source: str) -> dict[str, Any]:
+    """Return the content of the note."""
+    note: dict[str, Any] = {"reason": change.reason, "pairs": [], "later": [], "source": source}
+    if (first := change.first) is None:
+        return note | _NO_RERUN
+    start = first.number or len(past.entries) + 1
+    rerun = note_from(start, past.entries)
+    note |= {name: rerun[name] for name in _NO_RERUN} | {"from": [start]}
+    if change.difference is None:
+        return note
+    _, visit, keep = change.difference
+    if keep is Keep.SKIP:
+        note["skipped"] = [first.id]
+    elif keep is Keep.INSERT and visit is not None:
+        note |= {"kept": {visit.id: ""}, "names": {visit.name: ""}}
+    elif keep is Keep.PAIR and visit is not None:
+        records = (one for scope in past.records.values() for one in scope)
+        later = [one for one in records if one.name == first.name and one.position > first.position]
+        note |= {"kept": {visit.id: first.id}, "names": {visit.name: first.name}}
+        note["pairs"] = [{"call": str(visit), "recorded": first.number}] if first.number else []
+        note["later"] = sorted(one.number for one in later if one.number)
+    return note
