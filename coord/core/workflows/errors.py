@@ -18,6 +18,7 @@ RENAMED: Final = "renamed"
 OTHERS: Final = "others"
 BYPASS: Final = "bypass"
 OPTION: Final = "option"
+_DELETED: Final = "deleted"
 _OF_PROBLEMS: Final = {
     "missing": Why.NO_VALUE,
     "key": Why.BAD_KEY,
@@ -44,6 +45,7 @@ class Obstacle(StrEnum):
     GUARD = "guard"
     OPTION = "option"
     LISTS = "lists"
+    DELETED = "deleted"
     TOO_LARGE = "too_large"
 
 
@@ -148,11 +150,23 @@ def bad_option(option: str, source: str, problem: str) -> Rejected:
     )
 
 
+def result_deleted(node: str) -> Rejected:
+    """The refusal to start a reader of a node's lost result. It is stored only as a `Why`."""
+    return refuse(Reason.NODE_NOT_OPEN, ("node", node), ("of", _DELETED))
+
+
+def input_incomplete() -> Rejected:
+    """The same, for a reader of a workflow's input that lacks such a result."""
+    return result_deleted("")
+
+
 def reason_of(refused: Rejected) -> tuple[int, str]:
     """Return why a node has failed whose task, or workflow, was refused."""
     values = dict(refused.metadata)
     if values.get("of") == OPTION:
         return (int(_OF_PROBLEMS[values["problem"]]), f"{values['option']}={values['source']}")
+    if values.get("of") == _DELETED:
+        return (int(Why.RESULT_DELETED if values["node"] else Why.INPUT_INCOMPLETE), values["node"])
     guard = values.get("guard", "")
     return (int(Why.GUARD), guard) if guard else (int(Why.REFUSED), refused.reason.value)
 
@@ -231,6 +245,7 @@ _OBSTACLES: Final = {
     Obstacle.GUARD: "a guard would stop node {0!a} again",
     Obstacle.OPTION: "its data has no valid value for a key, label or delay of node {0!a}",
     Obstacle.LISTS: "map {0!a} would get the same unusable lists again",
+    Obstacle.DELETED: "node {0!a} needs a result that was deleted with its queue",
     Obstacle.TOO_LARGE: "it has more than {0} nodes and items to examine",
 }
 _FORK: Final = "start a new run with {}"

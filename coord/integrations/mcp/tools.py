@@ -255,6 +255,8 @@ class _Tools:
         except NotFoundError as error:
             return await self._purged(id, kind, error)
         found = _workflow_json(workflow)
+        if workflow.no_result:
+            found["no_result"] = _short(workflow.no_result)
         if workflow.state is WorkflowState.COMPLETED and workflow.has_results:
             results = await self._client.workflows.results(id, limit=_LISTED + 1)
             items = b",".join(result or b"null" for result in results[:_LISTED])

@@ -3,13 +3,20 @@ that was restored after the deletion."""
 
 import pytest
 
-from coord.core.base.values import inline_only
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.erasure.commands import Erase
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.records import serial_of
-from coord.core.workflows.data.lost_results import input_warnings, is_task_deleted
+from coord.core.workflows.data.lost_results import is_task_deleted
+from coord.core.workflows.definitions.model import (
+    Argument,
+    ArgumentKind,
+    Child,
+    ListKind,
+    MapList,
+    MapOver,
+)
 from coord.core.workflows.operations.control import (
     ControlNode,
     ControlWorkflow,
@@ -20,9 +27,8 @@ from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import flow_tables
-from coord.node.codec.workflows.inputs import part_of
-from coord.pb import workflow_pb2 as pb
-from tests.support.core_workflows import node_of
+from coord.node.codec.workflows.inputs import lost_input_error
+from tests.support.core_workflows import digest_of, node_of
 from tests.support.workflow_replicas import Nodes
 
 
@@ -88,7 +94,7 @@ def test_items_without_tasks_neither_hide_deleted_results_nor_count_as_such(dele
     assert outcome == (("FAILED", 0) if deleted == "b" else ("RUNNING", 3))
 
 
-@pytest.mark.parametrize(("level", "ending"), [(9, "COMPLETED"), (10, "FAILED")])
+@pytest.mark.parametrize(("level", "ending"), [(9, "COMPLETED"), (10, "FAILED"), (11, "FAILED")])
 @pytest.mark.parametrize("reader", ["map=a.:1", "map=a*:1"], ids=["results", "flattened"])
 def test_a_map_over_deleted_results_of_added_nodes_fails(level, ending, reader):
     nodes = Nodes(level)
@@ -140,7 +146,7 @@ def test_a_fork_does_not_skip_the_deleted_results_of_a_failed_map():
 
 @pytest.mark.parametrize(
     ("level", "deleted", "ending"),
-    [(9, "k", "RUNNING"), (10, "k", "FAILED"), (10, "other", "RUNNING")],
+    [(9, "k", "RUNNING"), (10, "k", "FAILED"), (10, "other", "RUNNING"), (11, "k", "FAILED")],
 )
 @pytest.mark.parametrize("children", ["", "/map=plan"], ids=["one child", "a map of them"])
 @pytest.mark.parametrize("output", ["", "/map=p"], ids=["one result", "a list"])
@@ -199,8 +205,8 @@ def test_a_zipped_map_opens_although_an_item_that_it_skips_was_deleted():
 
 
 @pytest.mark.parametrize("is_redriven", [False, True])
-def test_a_map_does_not_miss_a_result_that_a_later_round_replaces(is_redriven):
-    nodes = Nodes()
+def test_level_10_does_not_miss_a_result_that_a_later_round_replaces(is_redriven):
+    nodes = Nodes(10)
     nodes.start("plan", "a/<plan/map=plan/queue=a", "b/<a/map=a./queue=b", "other/queue=other")
     (other,) = nodes.claim("other")
     nodes.complete("q", items=1)
@@ -226,6 +232,22 @@ def test_a_map_does_not_miss_a_result_that_a_later_round_replaces(is_redriven):
     assert nodes.workflow.state is WorkflowState.COMPLETED
 
 
+@pytest.mark.parametrize("adds", [False, True])
+def test_a_loop_fails_without_the_result_of_its_last_round(adds):
+    nodes = Nodes()
+    nodes.start("x/queue=x/loop=x.n>3:3")
+    if adds:
+        nodes.add("x", "y/queue=y")
+    (task,) = nodes.claim(queue := "y" if adds else "x")
+    nodes.run(ControlWorkflow("w", WorkflowControl.PAUSE))
+    nodes.run(CompleteTasks([CompleteItem(*task, b"1")]))
+    nodes.delete(queue)
+
+    nodes.add_restored_node()
+    nodes.run(ControlWorkflow("w", WorkflowControl.RESUME))
+    assert "result of node x, which was deleted" in nodes.shown("w").error
+
+
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_a_result_that_is_deleted_while_its_added_node_is_open(is_replaced):
     nodes = Nodes()
@@ -245,11 +267,10 @@ def test_a_result_that_is_deleted_while_its_added_node_is_open(is_replaced):
 
 
 @pytest.mark.parametrize(
-    ("level", "result", "is_missed"), [(9, b"null", False), (10, b"null", False), (10, b"1", True)]
+    ("level", "result", "is_missed"),
+    [(9, b"null", False), (10, b"null", False), (10, b"1", True), (11, b"null", True)],
 )
-def test_the_output_misses_a_child_s_output_that_is_known_to_have_held_data(
-    level, result, is_missed
-):
+def test_the_output_misses_a_child_s_output(level, result, is_missed):
     nodes = Nodes(level)
     nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")
     nodes.start("c/child=kid", output="c")
@@ -265,8 +286,8 @@ def test_the_output_misses_a_child_s_output_that_is_known_to_have_held_data(
 
 @pytest.mark.parametrize(("adds", "deleted"), [(False, "k"), (True, "k"), (True, "x")])
 @pytest.mark.parametrize("results", [(b"null", b""), (b"1", b"null"), (b"null", b"1")])
-def test_a_map_of_children_does_not_miss_lists_of_empty_results(results, adds, deleted):
-    nodes = Nodes()
+def test_level_10_does_not_miss_lists_of_empty_results(results, adds, deleted):
+    nodes = Nodes(10)
     nodes.define("kid", "p/queue=p", "k/<p/map=p/queue=k", "slow/<k/queue=slow", output="k")
     nodes.start("plan", "c/<plan/map=plan/child=kid", output="c")
     nodes.complete("q", items=1)
@@ -286,8 +307,8 @@ def test_a_map_of_children_does_not_miss_lists_of_empty_results(results, adds, d
     ("own", "added", "is_open"),
     [(b"null", b"null", True), (b"null", b"1", True), (b"1", b"null", False)],
 )
-def test_a_deleted_adder_is_judged_by_the_result_of_its_added_node(own, added, is_open):
-    nodes = Nodes()
+def test_level_10_judges_a_deleted_adder_by_the_result_of_its_added_node(own, added, is_open):
+    nodes = Nodes(10)
     nodes.define("kid", "p/queue=p", "k/<p/map=p/queue=k", "slow/<k/queue=slow", output="k")
     nodes.start("plan", "c/<plan/map=plan/child=kid", output="c")
     nodes.complete("q", items=1)
@@ -335,9 +356,16 @@ def test_an_erased_result_does_not_withhold_the_others(adds):
     assert not nodes.shown("w").no_result
 
 
-def test_a_compensation_warns_of_the_deleted_result_of_an_added_node():
+def error_at_claim(nodes, queue):
+    """Claim the one task of a queue, and return the error with which the leader would fail it."""
+    ((task_id, _),) = nodes.claim(queue)
+    state = nodes.machines[-1].state
+    return lost_input_error(state, state.tasks[serial_of(task_id)])
+
+
+def test_a_compensation_misses_the_deleted_result_of_an_added_node():
     nodes = Nodes()
-    nodes.start("plan", "a/<plan/map=plan/queue=a/undo=u", "last/<a")
+    nodes.start("plan", "a/<plan/map=plan/queue=a/undo=u", "last/<a/args=1")
     nodes.complete("q", items=1)
     nodes.add("a", "x/queue=x")
     nodes.complete("x")
@@ -345,23 +373,25 @@ def test_a_compensation_warns_of_the_deleted_result_of_an_added_node():
 
     nodes.add_restored_node()
     nodes.fail(nodes.claim("q"))
-    ((task_id, _),) = nodes.claim("u")
-    state = nodes.machines[-1].state
-    _, place, unit = state.tasks[serial_of(task_id)].flow
-    (warning,) = input_warnings(flow_tables(state), nodes.workflow, place, unit)
-    assert "its compensation gets an empty input" in warning
+    assert "result of node a, which was deleted" in error_at_claim(nodes, "u")
 
 
-def warnings_of(nodes, queue):
-    """Claim the one task of a queue, and return what the restored node tells its worker."""
-    ((task_id, _),) = nodes.claim(queue)
-    state, part = nodes.machines[-1].state, pb.WorkflowPart()
-    part_of(state, state.tasks[serial_of(task_id)], part, inline_only)
-    return list(part.warnings)
+def test_a_compensated_child_misses_its_deleted_output():
+    nodes = Nodes()
+    nodes.define("kid", "k/queue=k/undo=u")
+    nodes.start("c/child=kid", "last/<c")
+    nodes.complete("k")
+    nodes.fail(nodes.claim("q"))
+    nodes.complete("u")
+    assert not nodes.shown("w/c").no_result
+    nodes.delete("k")
+
+    nodes.add_restored_node()
+    assert "deleted with its queue" in nodes.shown("w/c").no_result
 
 
 @pytest.mark.parametrize("completed", [0, 1])
-def test_a_task_after_a_failed_map_is_warned_if_a_result_was_deleted(completed):
+def test_a_task_after_a_failed_map_fails_only_if_a_result_was_deleted(completed):
     nodes = Nodes()
     nodes.start("plan", "a/<plan/map=plan/queue=a", "b/<a*/queue=b")
     nodes.complete("q", items=2)
@@ -370,34 +400,111 @@ def test_a_task_after_a_failed_map_is_warned_if_a_result_was_deleted(completed):
     nodes.delete("a")
 
     nodes.add_restored_node()
-    assert ["node 'a' were deleted" in one for one in warnings_of(nodes, "b")] == [True] * completed
+    errors = [error_at_claim(nodes, "b")] if nodes.workflow.state.name == "RUNNING" else []
+    assert any("was deleted" in one for one in [*errors, nodes.shown("w").error]) == bool(completed)
 
 
-def test_an_added_task_is_warned_of_the_deleted_result_of_its_adder():
+def test_an_added_task_misses_the_deleted_result_of_its_adder():
     nodes = Nodes()
     nodes.start("a/queue=a")
     nodes.add("a", "x/queue=x")
     nodes.delete("a")
 
     nodes.add_restored_node()
-    (warning,) = warnings_of(nodes, "x")
-    assert "node 'a' were deleted" in warning
+    assert "result of node a, which was deleted" in error_at_claim(nodes, "x")
 
 
-@pytest.mark.parametrize(("result", "count"), [(b"1", 1), (b"null", 0)])
-def test_a_child_and_its_fork_remember_that_their_input_lacks_a_result(result, count):
+@pytest.mark.parametrize(("deleted", "is_missed"), [("a", True), ("late", False)])
+def test_a_partial_join_misses_only_the_results_that_it_would_get(deleted, is_missed):
     nodes = Nodes()
-    nodes.define("kid", "k/queue=k")
-    nodes.start("a/queue=a", "gate/queue=gate", "c/<a+gate/child=kid")
-    nodes.run(CompleteTasks([CompleteItem(*task, result) for task in nodes.claim("a")]))
-    nodes.delete("a")
-    nodes.complete("gate")
+    nodes.start("a/queue=a", "late/queue=late", "b/<a+late/join=1/queue=b")
+    nodes.complete("a")
+    nodes.complete("late")
+    nodes.delete(deleted)
 
     nodes.add_restored_node()
-    assert len(warnings_of(nodes, "k")) == count
-    nodes.run(ControlNode("w/c", "k", NodeControl.COMPLETE, result=b"1"))
-    nodes.run(ForkWorkflow("w/c", "k", "fork"))
-    assert len(warnings_of(nodes, "k")) == count
+    assert bool(error_at_claim(nodes, "b")) == is_missed
+
+
+def test_a_key_is_not_computed_from_a_deleted_result():
+    nodes = Nodes()
+    nodes.define("kid", "k/queue=k", "slow/<k/queue=slow", output="k")
+    key = Argument(ArgumentKind.NODE, "concurrency_key", "c")
+    nodes.start("c/child=kid", node_of("b/<c/args=1/queue=b")._replace(computed=(key,)))
+    nodes.complete("k")
+    nodes.delete("k")
+
+    nodes.add_restored_node()
+    nodes.complete("slow")
+    assert "result of node c, which was deleted" in nodes.shown("w").error
+
+
+@pytest.mark.parametrize("level", [9, 10])
+@pytest.mark.parametrize("source", ["", "/map=plan"], ids=["task", "map"])
+def test_a_claim_fails_below_level_11_too(level, source):
+    nodes = Nodes(level)
+    nodes.start("plan", f"a/<plan{source}/queue=a", "gate/<a/queue=gate", "b/<a+gate/queue=b")
+    nodes.complete("q", items=2)
+    nodes.complete("a")
+    nodes.delete("a")
+    nodes.complete("gate")
+    assert "result of node a, which was deleted" in error_at_claim(nodes, "b")
+
+
+def child_of_level_10(*kid, source="", result=b"[1]"):
+    """Start a child at level 10 whose argument `lost` was deleted, and whose `kept` was not."""
+    nodes = Nodes(10)
+    nodes.define("leaf", "only")
+    nodes.define("kid", "first/args=1/queue=first", *kid)
+    given = [Argument(ArgumentKind.NODE, *one) for one in (("lost", "a"), ("kept", "gate"))]
+    child = node_of("c/<a+gate/child=kid")._replace(input=tuple(given))
+    nodes.start("plan", f"a/<plan{source}/queue=a", "gate/<a/queue=gate", child)
+    nodes.complete("q", items=2)
+    nodes.run(CompleteTasks([CompleteItem(*task, result) for task in nodes.claim("a")]))
+    nodes.delete("a")
+    nodes.run(CompleteTasks([CompleteItem(*task, b"[1]") for task in nodes.claim("gate")]))
+    return nodes
+
+
+def map_over_input(field):
+    lists = (MapList(ListKind.INPUT, field=field),)
+    return node_of("k/<first/queue=k")._replace(map=MapOver("", lists=lists))
+
+
+@pytest.mark.parametrize(
+    ("source", "result", "field", "error", "digest"),
+    [
+        ("", b"[1]", "lost", "input.lost,", "9024062a4ef699ed961b78374c03774e"),
+        ("", b"[1]", "kept", "", "8e6da7d47deec83f15593826d4dc6a7b"),
+        ("", b"null", "lost", "", "4ae34e691677b8eacd8b55291555971b"),
+        ("/map=plan", b"[1]", "lost", "input.lost.0,", "52de268c83c931605f1e2c7ad0783af0"),
+        ("/map=plan", b"[1]", "lost.1", "input.lost.1,", "5721f61e3f250f6595510966aff6559d"),
+    ],
+)
+def test_level_10_reaches_the_state_of_its_release(source, result, field, error, digest):
+    """The digests were computed by release 0.5.0."""
+    nodes = child_of_level_10(map_over_input(field), source=source, result=result)
+    nodes.add_restored_node()
+    nodes.complete("first")
+    shown = nodes.shown("w").error
+    assert f"the map needs {error}" in shown if error else not shown
+    assert nodes.machines[0].digest() == digest
+
+
+@pytest.mark.parametrize("reader", ["task", "map", "child", "fork"])
+def test_level_11_fails_the_readers_of_an_input_that_level_10_left_incomplete(reader):
+    node = node_of("k/<first/queue=k")._replace(input=(Argument(ArgumentKind.INPUT, "", "lost"),))
+    if reader == "child":
+        node = node._replace(does=Child(digest_of("leaf")))
+    nodes = child_of_level_10(map_over_input("lost") if reader == "map" else node)
+    nodes.run(RaiseLevel(11))
+
+    nodes.add_restored_node()
+    nodes.complete("first")
+    if reader == "fork":
+        nodes.run(ForkWorkflow("w/c", "k", "fork"))
+    error = nodes.shown("fork" if reader == "fork" else "w").error
+    assert "input lacks a result of an ancestor" in error
 
 
 def test_a_redrive_does_not_take_a_deleted_task_for_an_item_that_needed_none():

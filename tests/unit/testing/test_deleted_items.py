@@ -1,16 +1,14 @@
-"""A queue is deleted while a map, or a parent workflow, still needs the results of its tasks."""
+"""A queue is deleted while a workflow still needs the results of its tasks."""
 
+import re
 from contextlib import suppress
-from functools import reduce
-from operator import getitem
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, PermanentError, Result, WorkflowEnd, each
-from coord.client import NotFoundError, WorkflowFailedError
-from tests.support.waiting import eventually
+from agentnode import Agent, Context, PermanentError, Result, Results, wait_for
+from coord.client import FailedPreconditionError, NotFoundError, ValueLostError, WorkflowFailedError
 
 ORDERS = [1, 2, 3, 4, 5]
 
@@ -132,446 +130,197 @@ async def start_mailing(cluster, route, receipt):
 
 @pytest.mark.parametrize("receipt", [None, "sent"])
 @pytest.mark.parametrize("route", ["child", "map of children", "map in a child", "fork", "added"])
-async def test_result_raises_only_if_the_deletion_has_changed_it(cluster, route, receipt):
+async def test_result_raises_for_a_copy_of_a_deleted_result(cluster, route, receipt):
     run = await start_mailing(cluster, route, receipt)
     if route == "fork":
         await cluster.client.workflows.wait(run.workflow_id)
         run = await run.fork("tidy")
-    if receipt or route not in ("child", "map of children"):  # a list would lose its entries
-        with pytest.raises(WorkflowFailedError, match="deleted with its queue"):
-            await run.result()
-    elif route == "child":
-        assert await run.result() is None
-    else:
-        assert list(await run.result()) == [None, None]
+    with pytest.raises(WorkflowFailedError, match="deleted with its queue"):
+        await run.result()
+    with pytest.raises(ValueLostError, match="deleted with its queue"):
+        await cluster.client.workflows.results(run.workflow_id)
 
 
-ROUTES = ["child", "grandchild", "argument", "list", "map of children", "next round"]
-
-
-@pytest.mark.parametrize("queue", ["rates", "other"])
-@pytest.mark.parametrize("route", ROUTES)
-async def test_a_task_is_warned_whenever_its_input_lacks_a_result(cluster, route, queue):
-    agent, got = Agent(), []
+def rates_app(cluster, deleted, got, **options):
+    """Return an agent whose task `tidy` deletes a queue, and whose `rate` runs on "rates"."""
+    agent = Agent()
 
     @agent.task(queue="rates")
-    async def rate(order: int | None = 0) -> Result[int]:
-        return Result(7, facts={"done": False})
+    async def rate(order: Any = 0) -> Result[Any]:
+        return Result([7], facts={"done": False})
 
     @agent.task()
     async def tidy() -> None:
         with suppress(NotFoundError):
-            await cluster.client.queues.delete(queue)
+            await cluster.client.queues.delete(deleted)
 
-    @agent.task()
-    async def pay(amount: Any = None, order: int = 0) -> None:
+    @agent.task(**options)
+    async def pay(amount: Any = None, order: Any = 0) -> None:
         got.append(amount)
 
     @agent.workflow()
-    def child(amount: Any):
-        return pay.node(amount["0"] if route == "list" else amount)
-
-    @agent.workflow()
-    def outer(amount: Any, order: int = 0):
-        return pay.node(amount, order) if route == "argument" else child.node(amount)
-
-    @agent.workflow()
-    def items(order: int, amount: Any):
+    def payment(amount: Any = None, order: Any = 0):
         return pay.node(amount)
 
     @agent.workflow()
-    def round_(amount: Any):
-        last = rate.node(0).after(pay.node(amount))
+    def quote(order: Any = 0):
+        last = rate.node(0)
         tidy.node().after(last)
         return last
 
-    @agent.workflow()
-    def parent():
-        if route == "next round":
-            one = round_.node(7)
-            return one.loop(until=one.facts["done"], max_iterations=2)
-        rates = rate.map([1]) if route == "list" else rate.node(1)
-        if route == "map of children":
-            return items.map([1], amount=rates).after(tidy.node().after(rates))
-        reader = outer.node(rates, 1) if route in ("grandchild", "argument") else child.node(rates)
-        return reader.after(tidy.node().after(rates))
-
-    cluster.work(agent, slots=1)
-    with capture_logs() as logs:
-        await cluster.client.workflows.wait((await parent.start()).workflow_id)
-    is_lost = got[-1] is None
-    assert is_lost == (queue == "rates"), got
-    assert (
-        any("deleted with" in one["event"] and "as missing" in one["event"] for one in logs)
-        == is_lost
-    )
+    return SimpleNamespace(agent=agent, rate=rate, tidy=tidy, pay=pay, payment=payment, quote=quote)
 
 
-@pytest.mark.parametrize("depth", [1, 2])
-@pytest.mark.parametrize("amounts", ["deleted", None, [1, None]])
-async def test_a_map_in_a_child_fails_only_if_its_own_list_was_deleted(
-    cluster, paid, amounts, depth
-):
-    agent = Agent()
+def after_tidy(app, source, reader):
+    return reader(source).after(app.tidy.node().after(source))
 
-    @agent.task(queue="prices")
-    async def prices() -> list[int]:
-        return ORDERS
 
-    @agent.task()
-    async def tidy() -> None:
-        await cluster.client.queues.delete("prices")
+READERS = {
+    "task": lambda a: after_tidy(a, a.rate.node(), a.pay.node),
+    "field": lambda a: after_tidy(a, a.rate.node(), lambda one: a.pay.node(one["0"])),
+    "in a list": lambda a: after_tidy(a, a.rate.node(), lambda one: a.pay.node([1, one])),
+    "results of a map": lambda a: after_tidy(a, a.rate.map([1, 2]), a.pay.node),
+    "map": lambda a: after_tidy(a, a.rate.node(), a.pay.map),
+    "map over items": lambda a: after_tidy(a, a.rate.node(), lambda one: a.pay.map(one.items)),
+    "map's argument": lambda a: after_tidy(a, a.rate.node(), lambda one: a.pay.map([1], one)),
+    "child": lambda a: after_tidy(a, a.rate.node(), a.payment.node),
+    "children": lambda a: after_tidy(a, a.rate.node(), lambda one: a.payment.map([1], one)),
+    "child's output": lambda a: a.pay.node(a.quote.node(0)),
+    "children's outputs": lambda a: a.pay.node(a.quote.map([1], window=1)),
+    "child of a child's output": lambda a: a.payment.node(a.quote.node(0)),
+    "children of their outputs": lambda a: a.payment.map(a.quote.map([1], window=1)),
+}
 
-    @agent.task()
-    async def pay(amount: Any) -> None:
-        paid.append(amount)
 
-    @agent.workflow()
-    def payouts(amounts: Any, unused: Any):
-        return pay.map(amounts)
+@pytest.mark.parametrize("queue", ["rates", "other"])
+@pytest.mark.parametrize("reader", READERS)
+async def test_every_reader_of_a_deleted_result_fails(cluster, paid, reader, queue):
+    app = rates_app(cluster, queue, paid)
 
-    @agent.workflow()
-    def outer(first: Any, second: Any):
-        return payouts.node(first, second)
+    @app.agent.workflow()
+    def order():
+        return READERS[reader](app)
 
-    @agent.workflow()
-    def parent():
-        lost = prices.node()
-        arguments = (lost, 0) if amounts == "deleted" else (amounts, lost)
-        return (payouts if depth == 1 else outer).node(*arguments).after(tidy.node().after(lost))
-
-    cluster.work(agent, slots=1)
-    run = await parent.start()
-    if amounts == "deleted":
-        with pytest.raises(WorkflowFailedError, match=r"input.amounts.*deleted with its queue"):
-            await run.result()
+    cluster.work(app.agent, slots=1)
+    ended = await cluster.client.workflows.wait((await order.start()).workflow_id)
+    if queue == "other":
+        assert (ended.error, len(paid)) == ("", 1)
     else:
+        assert re.search(r"deleted with its queue.*fork the workflow", ended.error)
+        assert paid == []
+
+
+@pytest.mark.parametrize("queue", ["rates", "other"])
+async def test_a_loop_fails_without_its_last_round(cluster, paid, queue):
+    app = rates_app(cluster, queue, paid)
+
+    @app.agent.workflow()
+    def order():
+        node = app.quote.node(0)
+        return node.loop(until=node.facts["done"], max_iterations=2)
+
+    cluster.work(app.agent, slots=1)
+    ended = await cluster.client.workflows.wait((await order.start()).workflow_id)
+    assert ("deleted with its queue" if queue == "rates" else "2 iterations") in ended.error
+
+
+@pytest.mark.parametrize("follower", ["pay", "payment"])
+@pytest.mark.parametrize("source", ["rate", "quote"])
+async def test_a_node_that_only_follows_a_deleted_result_runs(cluster, paid, source, follower):
+    app = rates_app(cluster, "rates", paid)
+
+    @app.agent.workflow()
+    def order():
+        first = getattr(app, source).node()
+        return getattr(app, follower).node().after(first, app.tidy.node().after(first))
+
+    cluster.work(app.agent, slots=1)
+    await (await order.start()).result()
+    assert len(paid) == 1
+
+
+async def test_a_deleted_input_does_not_hit_the_cache_entry_of_none(cluster, paid):
+    app = rates_app(cluster, "rates", paid, cache_ms=60_000)
+
+    @app.agent.task()
+    async def nothing() -> None: ...
+
+    @app.agent.workflow()
+    def warm_up():
+        return app.pay.node(nothing.node())
+
+    @app.agent.workflow()
+    def order():
+        return after_tidy(app, app.rate.node(), app.pay.node)
+
+    cluster.work(app.agent, slots=1)
+    await (await warm_up.start()).result()
+    with pytest.raises(WorkflowFailedError, match="deleted with its queue"):
+        await (await order.start()).result()
+
+
+@pytest.mark.parametrize("is_map", [False, True])
+async def test_a_queued_reader_fails_in_spite_of_tolerance_and_ask(cluster, paid, is_map):
+    app = rates_app(cluster, "rates", paid, queue="payments", on_exhausted="ask")
+
+    @app.agent.workflow()
+    def order():
+        rate = app.rate.node()
+        return app.pay.map([1, 2], rate, tolerate=0.9) if is_map else app.pay.node(rate)
+
+    await cluster.client.queues.pause("payments")
+    cluster.work(app.agent)
+    run = await order.start()
+    await cluster.advance(2)
+    await cluster.client.queues.delete("rates")
+    await cluster.client.queues.resume("payments")
+    with pytest.raises(WorkflowFailedError, match="result of node rate, which was deleted"):
         await run.result()
-        assert paid == (amounts or [])
+    with pytest.raises(FailedPreconditionError, match="needs a result that was deleted"):
+        await cluster.client.workflows.redrive(run.workflow_id)
+    assert paid == []
+
+    await (await run.fork("rate")).result()
+    assert paid == ([1, 2] if is_map else [[7]])
 
 
-@pytest.mark.parametrize("route", ["zipped", "in a list"])
-async def test_a_child_s_map_is_not_blamed_for_a_neighboring_result(cluster, route):
-    agent = Agent()
-
-    @agent.task(queue="rates")
-    async def rate(order: int) -> int:
-        return 7
-
-    @agent.task()
-    async def tidy() -> None:
-        await cluster.client.queues.delete("rates")
-
-    @agent.task()
-    async def pay(amount: Any) -> None: ...
-
-    @agent.workflow()
-    def payouts(amounts: Any, unused: Any):
-        return pay.map(amounts)
-
-    @agent.workflow()
-    def outer(given: Any):
-        return payouts.map([None], each(given)) if route == "zipped" else pay.map(given["0"])
-
-    @agent.workflow()
-    def parent():
-        rates = rate.map([1])
-        done = tidy.node().after(rates)
-        return outer.node([rates] if route == "zipped" else [done, rates]).after(done)
-
-    cluster.work(agent, slots=1)
-    results = list(await (await parent.start()).result())
-    assert [list(one) for one in results] == ([[]] if route == "zipped" else [])
-
-
-@pytest.mark.parametrize("queue", ["prices", "other"])
-@pytest.mark.parametrize("route", ["next round", "field of the input", "field of an argument"])
-async def test_a_child_s_map_fails_over_a_deleted_list_that_was_passed_on(
-    cluster, paid, route, queue
-):
-    agent = Agent()
-
-    @agent.task(queue="prices")
-    async def prices() -> Result[Any]:
-        return Result(ORDERS if route == "next round" else {"all": ORDERS}, facts={"done": False})
-
-    @agent.task()
-    async def tidy() -> None:
-        with suppress(NotFoundError):
-            await cluster.client.queues.delete(queue)
-
-    @agent.task()
-    async def pay(amount: int) -> None:
-        paid.append(amount)
-
-    @agent.workflow()
-    def payouts(amounts: Any, unused: Any):
-        last = prices.node().after(pay.map(amounts))
-        tidy.node().after(last)
-        return last
-
-    @agent.workflow()
-    def of_input(given: Any):
-        return payouts.node(given["all"], 0)
-
-    @agent.workflow()
-    def of_argument(given: Any, unused: Any):
-        return payouts.node(given["all"], 0)
-
-    @agent.workflow()
-    def parent():
-        if route == "next round":
-            one = payouts.node([], 0)
-            return one.loop(until=one.facts["done"], max_iterations=2)
-        lost = prices.node()
-        child = of_input.node(lost) if route == "field of the input" else of_argument.node(lost, 0)
-        return child.after(tidy.node().after(lost))
-
-    cluster.work(agent, slots=1)
-    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
-    assert paid == ([] if queue == "prices" else ORDERS)
-    assert ("the map needs input.amounts" in ended.error) == (queue == "prices"), ended.error
-
-
-@pytest.mark.parametrize("reader", ["task", "handler"])
-async def test_a_loss_in_an_ancestor_does_not_hide_one_in_the_child(cluster, reader):
+async def test_large_results_that_are_deleted_after_the_claim(cluster):
     agent, got = Agent(), []
 
-    @agent.task(queue="rates")
-    async def rate() -> int:
-        return 7
+    @agent.task(queue="pages")
+    async def page(number: int) -> str:
+        return "x" * 40_000
 
     @agent.task()
-    async def tidy() -> None:
-        await cluster.client.queues.delete("rates")
-
-    @agent.task()
-    async def pay(amount: Any, fee: Any) -> None:
-        got.append(fee)
-
-    @agent.task()
-    async def report(end: WorkflowEnd) -> None:
-        got.append(end.input["unused"])
-
-    @agent.workflow(**({"on_exit": report} if reader == "handler" else {}))
-    def child(amounts: Any, unused: Any):
-        fee = rate.node()
-        return fee if reader == "handler" else pay.map(amounts, fee).after(tidy.node().after(fee))
+    async def summarize(pages: Results[str]) -> None:
+        await cluster.client.queues.delete("pages")
+        got.extend([one async for one in pages])
 
     @agent.workflow()
-    def parent():
-        lost = rate.node()
-        return child.node([1], lost).after(tidy.node().after(lost))
+    def report():
+        return summarize.node(page.map([1, 2]))
 
-    cluster.work(agent, slots=1)
-    with capture_logs() as logs:
-        await cluster.client.workflows.wait((await parent.start()).workflow_id)
-        await eventually(lambda: got)
-    said = " ".join(one["event"] for one in logs)
-    assert got == [None]
-    assert "an ancestor of this workflow" in said
-    assert ("the results of node 'rate'" in said) == (reader == "task")
+    cluster.work(agent)
+    with pytest.raises(WorkflowFailedError, match="result of node page, which was deleted"):
+        await (await report.start()).result()
+    assert got == []
 
 
-QUOTES = {"deleted": [8], "none": None, "list": ORDERS, "fields": {"none": None}}
+@pytest.mark.parametrize("is_queued", [False, True])
+async def test_a_compensation_does_not_run_without_its_result(cluster, paid, is_queued):
+    app = rates_app(cluster, "rates", paid)
 
+    @app.agent.workflow()
+    def trip():
+        wait_for("go", timeout=10_000)
+        return app.rate.node().compensate(app.pay)
 
-def partly_deleted(cluster, paid):
-    """Return an agent, a workflow whose results are `QUOTES` less the first, and a paying task."""
-    agent = Agent()
-
-    @agent.task(queue="prices")
-    async def prices(name: str) -> Any:
-        return QUOTES[name]
-
-    @agent.task()
-    async def tidy(name: str) -> None:
-        if name == "deleted":
-            await cluster.client.queues.delete("prices")
-
-    @agent.task()
-    async def pay(amount: Any) -> None:
-        paid.append(amount)
-
-    @agent.workflow()
-    def quote(name: str):
-        found = prices.node(name)
-        tidy.node(name).after(found)
-        return found
-
-    return agent, quote, pay
-
-
-@pytest.mark.parametrize("route", ["map", "argument", "only argument", "list in a list"])
-@pytest.mark.parametrize(
-    ("path", "expected"), [("", None), ("0", None), ("1", []), ("2", ORDERS), ("3.none", [])]
-)
-async def test_a_child_s_map_fails_only_over_the_deleted_entry_of_a_list(
-    cluster, paid, route, path, expected
-):
-    agent, quote, pay = partly_deleted(cluster, paid)
-
-    @agent.workflow()
-    def payouts(amounts: Any, unused: Any):
-        return pay.map(amounts)
-
-    @agent.workflow()
-    def only(amounts: Any):
-        return pay.map(amounts)
-
-    @agent.workflow()
-    def child(quotes: Any, unused: Any):
-        quotes = quotes["1"] if route == "list in a list" else quotes
-        part = reduce(getitem, path.split(".") if path else [], quotes)
-        if route == "map":
-            return pay.map(part)
-        return only.node(part) if route == "only argument" else payouts.node(part, 0)
-
-    @agent.workflow()
-    def parent():
-        quotes = quote.map(list(QUOTES), window=1)
-        return child.node([0, quotes] if route == "list in a list" else quotes, 0)
-
-    cluster.work(agent, slots=1)
-    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
-    assert paid == (expected or [])
-    assert ("deleted with its queue" in ended.error) == (expected is None), ended.error
-    assert bool(ended.error) == (expected is None)
-
-
-@pytest.mark.parametrize("first", ["deleted", "list"])
-@pytest.mark.parametrize("route", ["results of a map", "several results"])
-async def test_a_child_s_map_does_not_run_a_deleted_item_as_none(cluster, paid, route, first):
-    agent, quote, pay = partly_deleted(cluster, paid)
-
-    @agent.workflow()
-    def payouts(amounts: Any):
-        return pay.map(amounts)
-
-    @agent.workflow()
-    def parent():
-        if route == "results of a map":
-            return payouts.node(quote.map([first, "none"], window=1))
-        one = quote.node(first)
-        return payouts.node([one, quote.node("none").after(one)])
-
-    cluster.work(agent, slots=1)
-    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
-    assert paid == ([] if first == "deleted" else [ORDERS, None])
-    assert ("deleted with its queue" in ended.error) == (first == "deleted"), ended.error
-
-
-@pytest.mark.parametrize("rejected", ["deleted", "list"])
-async def test_a_child_s_map_needs_no_deleted_item_at_an_index_that_it_skips(
-    cluster, paid, rejected
-):
-    agent, quote, _ = partly_deleted(cluster, paid)
-
-    @agent.task()
-    async def approve(name: str) -> str:
-        if name == rejected:
-            raise PermanentError("rejected")
-        return name
-
-    @agent.task()
-    async def pay_approved(amounts: Any, name: str) -> None:
-        paid.append(amounts)
-
-    @agent.workflow()
-    def payouts(amounts: Any):
-        return pay_approved.map(amounts, each(approve.map(["deleted", "list"], tolerate=0.5)))
-
-    @agent.workflow()
-    def parent():
-        return payouts.node(quote.map(["deleted", "list"], window=1))
-
-    cluster.work(agent, slots=1)
-    ended = await cluster.client.workflows.wait((await parent.start()).workflow_id)
-    assert paid == ([ORDERS] if rejected == "deleted" else [])
-    assert ("the map needs input.0," in ended.error) == (rejected == "list"), ended.error
-
-
-async def test_a_dot_in_an_argument_s_name_is_not_taken_for_a_path(cluster, paid):
-    agent, quote, _ = partly_deleted(cluster, paid)
-    pay = {"queue": "default", "type": "pay", "map": {"over": {"input": "rows"}}}
-    payouts = await cluster.client.workflows.put({"name": "payouts", "nodes": {"pay": pay}})
-    quotes = await cluster.client.workflows.put(quote.definition)
-    arguments = {"rows": {"value": ORDERS}, "rows.0": "lost"}
-    nodes = {
-        "lost": {"workflow": {"digest": quotes.digest}, "input": [{"value": "deleted"}]},
-        "payouts": {"workflow": {"digest": payouts.digest}, "after": ["lost"], "input": arguments},
-    }
-
-    cluster.work(agent, slots=1)
-    await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
-    assert not (await cluster.client.workflows.wait("w")).error
-    assert paid == ORDERS
-
-
-@pytest.mark.parametrize("index", ["5", "35"])
-@pytest.mark.parametrize("name", ["lost", "lost too"])
-async def test_every_entry_of_a_long_deleted_list_fails_a_map(cluster, paid, name, index):
-    """Neither the length of the list nor a dot in another argument's name hides the loss."""
-    agent, _, _ = partly_deleted(cluster, paid)
-    pay = {"queue": "default", "type": "pay", "map": {"over": {"input": f"{name}.{index}"}}}
-    payouts = await cluster.client.workflows.put({"name": "payouts", "nodes": {"pay": pay}})
-    arguments = {"lost": "all", "lost too": {"value": [ORDERS] * 40}, "a.b": {"value": 0}}
-    tidy = {"queue": "default", "type": "tidy", "input": [{"value": "deleted"}]}
-    nodes = {
-        "all": {"queue": "prices", "type": "prices", "map": {"over": {"value": ["list"] * 40}}},
-        "tidy": {**tidy, "after": ["all"]},
-        "payouts": {"workflow": {"digest": payouts.digest}, "after": ["tidy"], "input": arguments},
-    }
-
-    cluster.work(agent, slots=1)
-    await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
-    ended = await cluster.client.workflows.wait("w")
-    assert ("deleted with its queue" in ended.error) == (name == "lost"), ended.error
-    assert paid == ([] if name == "lost" else ORDERS)
-
-
-@pytest.mark.parametrize(
-    ("path", "expected"),
-    [
-        ("given.partly.69", None),
-        ("given.partly.70", ORDERS),
-        ("given.partly.71", None),
-        ("given.partly.72", []),  # past the end
-        ("given.wholly.69", None),
-        ("given.wholly.70", []),
-        ("given.wholly.05", []),  # not an index
-        ("given.several.39", None),
-    ],
-)
-async def test_long_lists_hide_no_deleted_entry_from_a_grandchild(cluster, paid, path, expected):
-    agent, quote, _ = partly_deleted(cluster, paid)
-    put = cluster.client.workflows.put
-
-    def in_child(stored, **more):
-        return {"workflow": {"digest": stored.digest}, **more}
-
-    def quoted(names):
-        return in_child(quotes, map={"over": {"value": names}, "window": 1})
-
-    # An argument is null in a child if its field is missing, so a map over it runs nothing.
-    pay = {"queue": "default", "type": "pay", "map": {"over": {"input": "amounts"}}}
-    leaf = await put({"name": "leaf", "nodes": {"pay": pay}})
-    arguments = {"amounts": {"input": path}}
-    picks = await put({"name": "picks", "nodes": {"leaf": in_child(leaf, input=arguments)}})
-    arguments = {"given": {"input": "*"}}
-    outer = await put({"name": "outer", "nodes": {"picks": in_child(picks, input=arguments)}})
-    quotes = await put(quote.definition)
-    arguments = {"wholly": "wholly", "partly": "partly", "several": ["one"] * 40}
-    nodes = {
-        "wholly": quoted(["deleted"] * 70),
-        "partly": {**quoted(["deleted"] * 70 + ["list", "deleted"]), "after": ["wholly"]},
-        "one": in_child(quotes, input=[{"value": "deleted"}], after=["partly"]),
-        "outer": in_child(outer, input=arguments, after=["one"]),
-    }
-
-    cluster.work(agent, slots=1)
-    await cluster.client.workflows.start({"name": "parent", "nodes": nodes}, workflow_id="w")
-    ended = await cluster.client.workflows.wait("w")
-    assert paid == (expected or [])
-    assert ("deleted with its queue" in ended.error) == (expected is None), ended.error
-    assert bool(ended.error) == (expected is None)
+    workers = cluster.work(app.agent)
+    run = await trip.start()
+    await cluster.advance(2)
+    await workers.stop()
+    await cluster.advance(15 if is_queued else 1)
+    await cluster.client.queues.delete("rates")
+    cluster.work(app.agent)
+    await cluster.advance(15)
+    assert ((await run.info()).node("rate").state.name, paid) == ("COMPENSATION_FAILED", [])

@@ -9,7 +9,6 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, Budget, Context, Rate, Result, Results, wait_for
 from agentnode.base.task_warnings import warn_once_per_process
-from coord.client import WorkflowFailedError
 from coord.client.serializer import typed
 from coord.workflow.problems import DefinitionWarning
 from tests.support.deploys import Deploys
@@ -91,32 +90,6 @@ async def test_a_renamed_subscription(cluster, warned, is_wrong):
         await cluster.advance(5)
         await workers.stop()
     assert warned("handles old messages again") == is_wrong
-
-
-@both_ways
-@pytest.mark.parametrize("is_map", [True, False])
-async def test_results_that_were_deleted_with_their_queue(cluster, warned, is_map, is_wrong):
-    agent = Agent()
-
-    @agent.task(queue="old")
-    async def price(item: int) -> int:
-        return item
-
-    @agent.task()
-    async def total(prices: list[int | None] | int | None = None) -> None: ...
-
-    @agent.workflow()
-    def order():
-        return total.node(price.map([1, 2]) if is_map else price.node(1)).after(wait_for("go"))
-
-    cluster.work(agent)
-    run = await order.start()
-    await cluster.advance(5)
-    if is_wrong:
-        await cluster.client.queues.delete("old")
-    await run.signal("go")
-    await run.result()
-    assert warned("node 'price' were deleted") == is_wrong
 
 
 @both_ways
@@ -216,47 +189,6 @@ async def test_a_rename_that_splits_a_limit(cluster, warned, limit):
     assert warned("twice the limit") == bool(limit)
 
 
-@pytest.mark.parametrize(
-    "reader", ["output", "map", "items", "compensation", "queued compensation"]
-)
-async def test_other_readers_of_a_deleted_result(cluster, warned, reader):
-    agent = Agent()
-
-    @agent.task(queue="old")
-    async def book() -> list[int]:
-        return [1, 2]
-
-    @agent.task()
-    async def use(value: Any = None) -> None: ...
-
-    @agent.workflow()
-    def trip():
-        booked, go = book.node(), wait_for("go", timeout=10_000)
-        if reader in ("map", "items"):
-            return use.map(booked if reader == "map" else booked.items).after(go)
-        return booked if reader == "output" else booked.compensate(use)
-
-    workers = cluster.work(agent)
-    run = await trip.start()
-    await cluster.advance(2)
-    if reader == "queued compensation":
-        await workers.stop()
-        await cluster.advance(15)
-    await cluster.client.queues.delete("old")
-    if reader == "compensation":
-        await cluster.advance(15)
-        node = (await run.info()).node("book")
-        assert node.state.name == "COMPENSATION_FAILED"
-    elif reader == "queued compensation":
-        cluster.work(agent)
-        await cluster.advance(2)
-        assert warned("its compensation gets an empty input")
-    else:
-        await run.signal("go")
-        with pytest.raises(WorkflowFailedError, match="deleted with its queue"):
-            await run.result()
-
-
 @both_ways
 async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
     agent = Agent()
@@ -341,25 +273,3 @@ async def test_the_retention_of_a_node(cluster):
 
     with pytest.warns(DefinitionWarning, match="retention_ms of 'audit' has no effect"):
         await review.start()
-
-
-@both_ways
-async def test_an_argument_that_is_deleted_while_its_map_runs(cluster, warned, is_wrong):
-    agent = Agent()
-
-    @agent.task(queue="old")
-    async def rate() -> int:
-        return 7
-
-    @agent.task()
-    async def pay(amount: int, rate: int | None = None) -> None:
-        if is_wrong and amount == 1:
-            await cluster.client.queues.delete("old")
-
-    @agent.workflow()
-    def payouts():
-        return pay.map([1, 2], rate=rate.node())
-
-    cluster.work(agent, slots=1)
-    await (await payouts.start()).result()
-    assert warned("the results of node 'rate' were deleted") == is_wrong

@@ -18,6 +18,8 @@ from coord.core.tasks.computed import DELAY, Values, with_values
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.conditions import fact_of
 from coord.core.workflows.data.json_text import Reader
+from coord.core.workflows.data.lost_inputs import check_arguments
+from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL
 from coord.core.workflows.data.reading import are_at_hand, too_much_to_read
 from coord.core.workflows.data.results import has_list, single_result
 from coord.core.workflows.definitions.model import SLEEP, Argument, ArgumentKind, options_of
@@ -50,6 +52,8 @@ def values_of_node(
     others: Sequence[Value] = (),
 ) -> Values | Rejected:
     """Return the values of the options of a node."""
+    if ctx.level >= READERS_FAIL_LEVEL and (lost := check_arguments(tables, workflow, options)):
+        return lost
     if not are_at_hand(ctx, read_by_options(tables, workflow, options, item, others)):
         return too_much_to_read()
     reader, places = Reader(ctx), tables.graph(workflow).places

@@ -15,6 +15,8 @@ from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import MAX_INPUT_RESULTS, Before, Input, input_of_task
 from coord.core.workflows.data.json_text import value_at
+from coord.core.workflows.data.lost_inputs import check_task_input
+from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL, lost_list
 from coord.core.workflows.data.results import items_wanted, results_of
 from coord.core.workflows.definitions.model import Argument, ArgumentKind
 from coord.core.workflows.state.records import Parts, Workflow
@@ -25,12 +27,16 @@ _VALUES_A_STEP: Final = 20  # of `Context.steps_left`
 
 def digest_of_input(ctx: Context, tables: FlowTables, task: Task) -> bytes:
     """Return the digest for a task that was just created, or b"" if it cannot use the cache: it
-    compensates, handles the end of its workflow, or takes too many results."""
+    compensates, handles the end of its workflow, takes too many results, or has lost one."""
     assert task.flow is not None
     serial, place, unit = task.flow
     if unit < 0:
         return b""
     workflow = tables.workflows[serial]
+    if ctx.level >= READERS_FAIL_LEVEL and (
+        lost_list(tables, workflow, place, unit) or check_task_input(tables, task)
+    ):  # an early task gets its `cache_ms` long after it was created
+        return b""
     graph, found = tables.graph(workflow), Input()
     if task.options.payload_form != PayloadForm.NONE:
         found = input_of_task(tables, task, ctx.level, _stand_in)

@@ -25,7 +25,6 @@ from coord.core.base.values import Read, Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
 from coord.core.workflows.data.conditions import fact_of
-from coord.core.workflows.data.lost_results import IN_WORKFLOW_INPUT, has_lost_data
 from coord.core.workflows.data.results import (
     ItemRow,
     Result,
@@ -42,7 +41,6 @@ from coord.core.workflows.definitions.model import (
     Argument,
     ArgumentKind,
     FactValue,
-    ListKind,
     MapOver,
     Node,
 )
@@ -82,26 +80,14 @@ class Input(NamedTuple):
     of_workflow: Value = b""  # the input of the workflow, if an argument is in it
     is_value: bool = False
     parts: Parts = ()
-    lost: int = NO_NODE  # the node of a deleted result that belongs here, or IN_WORKFLOW_INPUT
 
 
-def _value(data: Value | None, lost: int = NO_NODE) -> Input:
-    return Input(data or b"", is_value=True, lost=lost)
-
-
-def _of_task(tables: FlowTables, place: int, node: FlowNode, serial: int) -> Input:
-    """Return the result of one of a node's own tasks."""
-    result = result_of_task(tables, serial)
-    return _value(result, place if result is None and node.lost_data else NO_NODE)
+def _value(data: Value | None) -> Input:
+    return Input(data or b"", is_value=True)
 
 
 def _of_workflow(workflow: Workflow) -> Input:
-    lost = NO_NODE if workflow.lost_inputs is None else IN_WORKFLOW_INPUT
-    return Input(workflow.input, parts=workflow.parts, lost=lost)
-
-
-def _first_lost(tables: FlowTables, workflow: Workflow, places: Iterable[int]) -> int:
-    return next((one for one in places if has_lost_data(tables, workflow, one)), NO_NODE)
+    return Input(workflow.input, parts=workflow.parts)
 
 
 def input_of(
@@ -127,17 +113,16 @@ def input_of(
         return _of_workflow(workflow)
     adder, unit = tables.nodes[workflow.serial, parent], graph.units.get(place, NO_NODE)
     serial = adder.task if unit == NO_NODE or adder.tasks is None else adder.tasks[unit]
-    return _of_task(tables, parent, adder, serial)
+    return _value(result_of_task(tables, serial))
 
 
 def _of_last_time(tables: FlowTables, workflow: Workflow, place: int, node: FlowNode) -> Input:
     """Return what came of a loop the time before: the result of its task or workflow, or of the
     last node that its task has added."""
     if (workflow.serial, place, 0) in tables.outcomes:
-        lost = place if node.lost_data else NO_NODE
-        return _value(tables.outcomes[workflow.serial, place, 0], lost)
+        return _value(tables.outcomes[workflow.serial, place, 0])
     if node.tail_before == NO_NODE:
-        return _of_task(tables, place, node, node.before)
+        return _value(result_of_task(tables, node.before))
     return _results_of_places(tables, workflow, [node.tail_before], 0)
 
 
@@ -147,20 +132,19 @@ def _of_next_time(
     """Return what a loop works on from the second time on: what came of it the time before, in the
     place of its first argument. The others stay."""
     spec = tables.graph(workflow).nodes[place]
-    last, first, others = _of_last_time(tables, workflow, place, node), *_arguments(spec)
+    last, first, others = _of_last_time(tables, workflow, place, node), *split_arguments(spec)
     if not others or level < _OTHERS_LEVEL:
         return last
     if last.before:
         tail = tables.graph(workflow).nodes[node.tail_before].name
         replaced = Argument(ArgumentKind.NODE, first, of=tail)
-    else:  # `of` names the node if the value stands in for its deleted result
-        lost = "" if last.lost == NO_NODE else spec.name
-        replaced = Argument(ArgumentKind.VALUE, first, lost, last.payload or b"null")
+    else:
+        replaced = Argument(ArgumentKind.VALUE, first, value=last.payload or b"null")
     made = node.task if is_partial(spec) else 0
-    return _in_parts(tables, workflow, (replaced, *others), Input(lost=last.lost), made)
+    return _in_parts(tables, workflow, (replaced, *others), Input(), made)
 
 
-def _arguments(spec: Node) -> tuple[str, tuple[Argument, ...]]:
+def split_arguments(spec: Node) -> tuple[str, tuple[Argument, ...]]:
     """Return the name of the first argument of a node, and the others."""
     names = dict.fromkeys([edge.node for edge in spec.after]) if spec.args is None else ()
     found = spec.input or tuple([Argument(ArgumentKind.NODE, of=name) for name in names])
@@ -182,10 +166,6 @@ def input_of_unit(
     rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
     items, is_single = tuple([row[0].payload for row in rows]), (spec.map.batch or 1) == 1
     found = _value(items[0] if items else None) if is_single else Input(items=items)
-    if workflow.lost_inputs is not None and any(
-        one.kind == ListKind.INPUT for one in spec.map.lists
-    ):
-        found = found._replace(lost=IN_WORKFLOW_INPUT)
     parts = spec.input
     if len(spec.map.lists) > 1:
         every = [Argument(ArgumentKind.ITEM, of=str(at or "")) for at in range(len(spec.map.lists))]
@@ -263,11 +243,6 @@ def _in_parts(
     places = tables.graph(workflow).places
     nodes = dict.fromkeys([places[one.of] for one in parts if one.kind == ArgumentKind.NODE])
     needs_input = any(one.kind == ArgumentKind.INPUT for one in parts)
-    if found.lost == NO_NODE:
-        lost = _first_lost(tables, workflow, nodes)
-        if lost == NO_NODE and needs_input and workflow.lost_inputs is not None:
-            lost = IN_WORKFLOW_INPUT
-        found = found._replace(lost=lost)
     return found._replace(
         before=_given_by(tables, workflow, list(nodes), made),
         arguments=tuple([_known(tables, workflow, one) for one in parts]),
@@ -376,10 +351,9 @@ def _results_before(tables: FlowTables, workflow: Workflow, names: list[str], ma
 def _results_of_places(
     tables: FlowTables, workflow: Workflow, places: list[int], made: int
 ) -> Input:
-    lost = _first_lost(tables, workflow, places)
     if len(places) == 1 and not has_list(tables, workflow, places[0]):
-        return _value(single_result(tables, workflow, places[0]), lost)
-    return Input(before=_given_by(tables, workflow, places, made), lost=lost)
+        return _value(single_result(tables, workflow, places[0]))
+    return Input(before=_given_by(tables, workflow, places, made))
 
 
 def _given_by(
@@ -389,7 +363,7 @@ def _given_by(
     all of them, so that each of its attempts gets the same; otherwise 0."""
     before = []
     for place in places:
-        is_late = made and not _ended_before(tables, workflow, place, made)
+        is_late = made and not ended_before(tables, workflow, place, made)
         count = 0 if is_late else result_count(tables, workflow, place)
         before.append(Before(place, count, has_list(tables, workflow, place)))
     return tuple(before)
@@ -412,7 +386,8 @@ def results_handed_out(
             yield tuple(found) if bytes_left >= 0 else None
 
 
-def _ended_before(tables: FlowTables, workflow: Workflow, place: int, revision: int) -> bool:
+def ended_before(tables: FlowTables, workflow: Workflow, place: int, revision: int) -> bool:
+    """Return whether a node got its outcome before this revision."""
     node = tables.nodes.get((workflow.serial, place))
     return node is not None and has_ended(node) and node.mod_revision < revision
 

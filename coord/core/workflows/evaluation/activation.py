@@ -17,6 +17,7 @@ from coord.core.workflows.data.declared import (
     declared_task,
     read_by_declaration,
 )
+from coord.core.workflows.data.lost_inputs import refuse_lost_input
 from coord.core.workflows.data.lost_results import lost_list
 from coord.core.workflows.data.reading import are_at_hand, wait_for_values
 from coord.core.workflows.data.results import ItemRow, item_counts, rows_between
@@ -232,7 +233,8 @@ def _make_single(
     node: FlowNode,
     declared: TaskSpec,
 ) -> None:
-    spec = task_of_node(ctx, tables, workflow, place, declared)
+    lost = refuse_lost_input(ctx, tables, workflow, place, node)
+    spec = lost or task_of_node(ctx, tables, workflow, place, declared)
     spec = declared_task(ctx, tables, workflow, spec, (place, node, 0))
     if isinstance(spec, Rejected):
         end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(spec))
@@ -365,7 +367,8 @@ def _begin_unit(
         return None
     if isinstance(does, TaskSpec):
         first, *others = [one.payload for one in found[0]]
-        spec = task_of_node(ctx, tables, workflow, place, does, first, others)
+        lost = refuse_lost_input(ctx, tables, workflow, place, node)
+        spec = lost or task_of_node(ctx, tables, workflow, place, does, first, others)
         spec = declared_task(ctx, tables, workflow, spec, (place, node, unit))
         if isinstance(spec, Rejected):
             return spec

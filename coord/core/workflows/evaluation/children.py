@@ -6,11 +6,11 @@ from functools import partial
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
+from coord.core.workflows.data import legacy
 from coord.core.workflows.data.conditions import note_doubts_of_loop
 from coord.core.workflows.data.inputs import (
     MAX_INPUT_BYTES,
@@ -18,8 +18,8 @@ from coord.core.workflows.data.inputs import (
     input_of,
     input_of_unit,
 )
-from coord.core.workflows.data.lost_inputs import lost_paths
-from coord.core.workflows.data.lost_results import loss_of
+from coord.core.workflows.data.lost_inputs import refuse_lost_input
+from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL, loss_of
 from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     as_list,
@@ -48,7 +48,6 @@ from coord.core.workflows.state.history import note
 from coord.core.workflows.state.holding import keep_outcome, remove_outcome, set_results, values_in
 from coord.core.workflows.state.records import (
     GOES_ON,
-    NO_LOSS,
     RESUME_LEVEL,
     EventKind,
     FlowNode,
@@ -66,7 +65,6 @@ from coord.core.workflows.state.tables import FlowTables
 
 _NO_UNIT: Final = -1
 _RESULTS_A_STEP: Final = 10  # of `Context.steps_left`: to read so many takes as long
-_PATHS_A_STEP: Final = 100
 
 
 def start_child(
@@ -89,6 +87,7 @@ def start_child(
         refuse_depth(tables, workflow)
         or refuse_nested(tables, workflow, stored)
         or check_workflow_room(ctx, tables)
+        or refuse_lost_input(ctx, tables, workflow, place, node)
     )
     if refused is not None:
         return refused
@@ -106,8 +105,8 @@ def start_child(
     start.keys, start.requesters = keys, workflow.requesters
     start.parts, start.retention_ms = parts, workflow.retention_ms
     start.retention_given = workflow.retention_given
-    start.lost_inputs = lost_paths(tables, workflow, found)
-    ctx.steps_left -= len(workflow.lost_inputs or ()) * len(found.arguments) // _PATHS_A_STEP
+    if ctx.level < READERS_FAIL_LEVEL:
+        start.lost_inputs = legacy.lost_paths(ctx, tables, workflow, place, node, found)
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)
@@ -229,9 +228,10 @@ def child_ended(
         if (workflow.serial, place, unit) not in tables.outcomes:
             result = _outcome_of(ctx, tables, child) if is_done else None
             keep_outcome(ctx, tables, workflow, place, unit, result)
-            _, had_data = _lost_output(ctx, tables, child)
-            if result is not None and had_data:  # JSON has a null for an empty result anyway
-                node.mark_result_lost(unit, had_data)
+            _, is_lost = _lost_output(ctx, tables, child)
+            if result is not None and is_lost:
+                node.mark_result_lost(unit)
+                node.lost_data = True
             node.live -= 1
             if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
@@ -283,9 +283,10 @@ def _child_completed(
 
 def _lost_output(ctx: Context, tables: FlowTables, child: Workflow) -> Loss:
     """Return which of a workflow's results were deleted with their queue."""
-    if ctx.level < EXACT_RESTORE_LEVEL:
-        return NO_LOSS
-    return loss_of(tables, child, tables.graph(child).output)
+    output = tables.graph(child).output
+    if ctx.level < READERS_FAIL_LEVEL:
+        return legacy.loss_of(ctx, tables, child, output)
+    return loss_of(tables, child, output)
 
 
 def _round_ended(

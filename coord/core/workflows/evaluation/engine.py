@@ -13,7 +13,8 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.tasks.attempts.suspension import halt, is_halted
-from coord.core.workflows.data.lost_results import check_added_result
+from coord.core.workflows.data import legacy
+from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL, check_added_result
 from coord.core.workflows.definitions.graph import DONE, FAILURE, NEEDED, SKIPPED, SUCCESS
 from coord.core.workflows.definitions.model import Approval, Wait
 from coord.core.workflows.evaluation.activation import (
@@ -201,8 +202,10 @@ def _close(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> in
         return 1
     if node.tasks is not None:
         node.grown -= 1
-        if ctx.level >= EXACT_RESTORE_LEVEL:
+        if ctx.level >= READERS_FAIL_LEVEL:
             check_added_result(tables, workflow, job.node, job.at)
+        elif ctx.level >= EXACT_RESTORE_LEVEL:
+            legacy.check_added_result(tables, workflow, job.node, job.at)
         count_unit(ctx, tables, workflow, job.node, node, job.at)
     elif not node.live and not node.children:
         settle_single(ctx, tables, workflow, job.node, node)

@@ -13,10 +13,11 @@ from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
+from coord.core.workflows.data import legacy
 from coord.core.workflows.data.declared import declared_task
 from coord.core.workflows.data.digests import digest_of_input, may_have_used_board
 from coord.core.workflows.data.inputs import input_size
-from coord.core.workflows.data.lost_results import record_deletion
+from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL, record_deletion
 from coord.core.workflows.definitions.model import Child
 from coord.core.workflows.errors import node_not_open, workflow_ended
 from coord.core.workflows.evaluation.cleanup import (
@@ -112,8 +113,9 @@ class Hooks:
         assert task.flow is not None
         if task.flow.unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL:
             workflow = self._workflow_of(task)
+            record = record_deletion if ctx.level >= READERS_FAIL_LEVEL else legacy.record_deletion
             if workflow.retention_ms:
-                record_deletion(self._tables, workflow, task)
+                record(self._tables, workflow, task)
 
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be put back: only a node that asks for a

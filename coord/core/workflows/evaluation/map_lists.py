@@ -14,11 +14,12 @@ from coord.common.pointers import MARK
 from coord.core.base.context import Context
 from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
+from coord.core.workflows.data import legacy
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
-from coord.core.workflows.data.lost_inputs import is_input_lost, lost_items
 from coord.core.workflows.data.lost_results import (
     LIST_DELETED,
     LOST_RESULTS_LEVEL,
+    READERS_FAIL_LEVEL,
     are_tasks_deleted,
     is_lost,
     is_unit_lost,
@@ -31,7 +32,6 @@ from coord.core.workflows.data.results import (
     maps_returned_lists,
     result_count,
     results_of,
-    rows_between,
     single_result,
     source_of,
 )
@@ -185,7 +185,9 @@ def _items_of(
     if source.kind == ListKind.VALUE:
         return _split(ctx, _value_at(ctx, source.value, ""), _name_of(source))
     if source.kind == ListKind.INPUT:
-        if is_input_lost(workflow, source.field):
+        if workflow.lost_inputs is not None and ctx.level >= READERS_FAIL_LEVEL:
+            raise _UnusableError(Why.INPUT_INCOMPLETE, "")
+        if legacy.is_input_lost(workflow, source.field):
             raise _UnusableError(Why.INPUT_DELETED, _name_of(source))
         ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
         data = _value_at(ctx, workflow.parts or workflow.input, source.field)
@@ -286,13 +288,9 @@ def _check_lengths(sources: tuple[MapList, ...], counts: list[int]) -> None:
 def _check_items(
     tables: FlowTables, workflow: Workflow, place: int, sources: tuple[MapList, ...]
 ) -> None:
-    """Refuse a deleted item, unless the map skips its index because another list has none there."""
-    for source in [one for one in sources if one.kind == ListKind.INPUT]:
-        for lost in lost_items(workflow, source.field):
-            rows = rows_between(tables, workflow, place, lost.start, lost.stop)
-            for index, row in enumerate(rows, lost.start):
-                if row:
-                    raise _UnusableError(Why.INPUT_DELETED, f"{_name_of(source)}.{index}")
+    for source in sources:
+        if (index := legacy.first_lost_item(tables, workflow, place, source)) is not None:
+            raise _UnusableError(Why.INPUT_DELETED, f"{_name_of(source)}.{index}")
 
 
 def _name_of(source: MapList) -> str:

@@ -13,8 +13,15 @@ from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import COMPLETED, TaskState
 from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts_of_loop
-from coord.core.workflows.data.lost_results import ITEM_DELETED, lost_list
+from coord.core.workflows.data.lost_inputs import check_task_input
+from coord.core.workflows.data.lost_results import (
+    DELETED,
+    ITEM_DELETED,
+    READERS_FAIL_LEVEL,
+    lost_list,
+)
 from coord.core.workflows.definitions.model import Loop
+from coord.core.workflows.errors import reason_of
 from coord.core.workflows.evaluation.map_lists import deletion_of
 from coord.core.workflows.lifecycle.transitions import ITSELF, By, end_node
 from coord.core.workflows.state.history import note, touch
@@ -72,7 +79,7 @@ def task_ended(ctx: Context, tables: FlowTables, task: Task, by: By) -> None:
         by = _holder_of(task) if by is ITSELF else by
         if spec.compensate is not None and trace_of(tables, task.serial) is not Trace.NOTHING:
             node.committed = ctx.revision
-        _fail_if_item_was_deleted(tables, workflow, node, task)
+        _fail_if_input_was_deleted(ctx, tables, workflow, node, task)
     if _asks(workflow, node, task):
         node.asks += 1
         node.task = task.serial
@@ -165,16 +172,18 @@ def _unit_ended(
         count_unit(ctx, tables, workflow, place, node, task.flow.unit)
 
 
-def _fail_if_item_was_deleted(
-    tables: FlowTables, workflow: Workflow, node: FlowNode, task: Task
+def _fail_if_input_was_deleted(
+    ctx: Context, tables: FlowTables, workflow: Workflow, node: FlowNode, task: Task
 ) -> None:
-    """Neither a map's tolerance nor an operator's retry makes up for an item that is gone."""
+    """Neither a map's tolerance nor an operator's retry makes up for an input that is gone."""
     assert task.flow is not None
     _, place, unit = task.flow
-    if node.goal or ITEM_DELETED not in task.last_error:
+    if node.goal or DELETED not in task.last_error:
         return
-    if source := lost_list(tables, workflow, place, unit):
+    if ITEM_DELETED in task.last_error and (source := lost_list(tables, workflow, place, unit)):
         decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))
+    elif ctx.level >= READERS_FAIL_LEVEL and (refused := check_task_input(tables, task)):
+        decide(tables, workflow, place, node, NodeState.FAILED, reason_of(refused))
 
 
 def count_unit(

@@ -24,7 +24,8 @@ from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import PayloadForm, TaskSpec
-from coord.core.workflows.data.lost_results import loss_of
+from coord.core.workflows.data import legacy
+from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL, loss_of
 from coord.core.workflows.data.results import (
     has_list,
     maps_returned_lists,
@@ -215,7 +216,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
         return refused
     graph = graph_of(wanted)
     later = downstream({command.node}, tables.graph(source), graph)
-    inherited = _inherit(tables, source, graph, later)
+    inherited = _inherit(ctx, tables, source, graph, later)
     if isinstance(inherited, Rejected):
         return inherited
     conflict = tables.tasks.boards.check_copy(ctx, source.serial, inherited)
@@ -348,7 +349,7 @@ def downstream(names: set[str], *graphs: Graph) -> set[str]:
 
 
 def _inherit(
-    tables: FlowTables, source: Workflow, graph: Graph, later: set[str]
+    ctx: Context, tables: FlowTables, source: Workflow, graph: Graph, later: set[str]
 ) -> dict[str, _Inherited] | Rejected:
     """Return the outcomes that a fork keeps, by name, in the order in which their nodes ended."""
     old, rows = tables.graph(source), rows_of(tables, source)
@@ -375,7 +376,11 @@ def _inherit(
         size += sum([lists_size(one) for one in lists.values()])
         if size > _MAX_COPIED_BYTES:
             return limit_exceeded("bytes_of_the_results_of_a_fork", _MAX_COPIED_BYTES)
-        loss, is_list = loss_of(tables, source, place), has_list(tables, source, place)
+        if ctx.level >= READERS_FAIL_LEVEL:
+            loss = loss_of(tables, source, place)
+        else:
+            loss = legacy.loss_of(ctx, tables, source, place)
+        is_list = has_list(tables, source, place)
         found[name] = _Inherited(rows[place], results, loss, is_list, items, lists)
     return found
 

@@ -75,6 +75,8 @@ _FINAL: Final[dict[int, Obstacle]] = {
     Why.UNEQUAL_LISTS: Obstacle.LISTS,
     Why.TOO_MANY_ITEMS: Obstacle.LISTS,
     Why.INPUT_DELETED: Obstacle.LISTS,
+    Why.RESULT_DELETED: Obstacle.DELETED,
+    Why.INPUT_INCOMPLETE: Obstacle.DELETED,
 }
 
 _Found = tuple[Obstacle, str]

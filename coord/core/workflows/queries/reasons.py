@@ -7,7 +7,13 @@ from typing import Final
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
-from coord.core.workflows.data.lost_results import FORK_REPEATS, LIST_DELETED, is_lost
+from coord.core.workflows.data.lost_results import (
+    DELETED,
+    FORK_REPEATS,
+    LIST_DELETED,
+    are_tasks_deleted,
+    is_lost,
+)
 from coord.core.workflows.data.results import without_result
 from coord.core.workflows.definitions.graph import SUCCESS
 from coord.core.workflows.state.records import NodeState, Reason, Why, Workflow, WorkflowState
@@ -53,6 +59,14 @@ _TEXTS: Final = {
     Why.UNEQUAL_LISTS: "the lists of the map have different lengths ({}), so no item was run",
     Why.INPUT_DELETED: (
         "the map needs {}, a result of an ancestor workflow that was deleted with its queue: to"
+        f" compute it again, fork that ancestor at the result's node. {FORK_REPEATS}"
+    ),
+    Why.RESULT_DELETED: (
+        f"it needs a result of node {{}}, which was {DELETED}: to compute that result again, fork"
+        f" the workflow at that node. {FORK_REPEATS}"
+    ),
+    Why.INPUT_INCOMPLETE: (
+        f"the workflow's input lacks a result of an ancestor workflow that was {DELETED}: to"
         f" compute it again, fork that ancestor at the result's node. {FORK_REPEATS}"
     ),
     Why.TOO_MANY_ITEMS: (
@@ -122,7 +136,7 @@ def no_result_reason(state: State, tables: FlowTables, workflow: Workflow) -> st
     if workflow.state is not WorkflowState.COMPLETED:
         return ""
     graph = tables.graph(workflow)
-    if is_lost(tables, workflow, graph.output):
+    if is_lost(tables, workflow, graph.output) or are_tasks_deleted(tables, workflow, graph.output):
         name = graph.nodes[graph.output].name
         return f"the result of the output node {name} was deleted with its queue"
     found = without_result(tables, workflow)

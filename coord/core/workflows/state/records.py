@@ -138,6 +138,8 @@ class Why(IntEnum):
     UNEQUAL_LISTS = 61  # the lists of a map, with their lengths
     TOO_MANY_ITEMS = 62  # in the list with this name
     INPUT_DELETED = 63  # the list or item with this name, in the input, was a deleted result
+    RESULT_DELETED = 64  # it reads a result of the node with this name, which was deleted
+    INPUT_INCOMPLETE = 65  # it reads the workflow's input, which lacks a deleted result
     LARGE_OPTION = 235  # as NO_VALUE, but the source is behind a pointer
     LARGE_LIST = 236  # as NOT_A_LIST, but it is behind a pointer
 
@@ -269,8 +271,8 @@ class Workflow:
     trace: str = ""  # see `coord.core.base.traces`
     retention_given: bool = False  # by its starter; from level 9 on
     lost_inputs: tuple[str, ...] | None = None
-    """None unless its input lacks a deleted result; then the paths at which such results are
-    known to belong, with "" for the whole input. From level 10 on."""
+    """None unless level 10 started it although its input lacked a deleted result. Only that level
+    uses the paths: see `coord.core.workflows.data.legacy`."""
     # ---- derived
     extended_until_ms: int = 0  # see `coord.core.workflows.lifecycle.extending`
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
@@ -338,7 +340,9 @@ class FlowNode:
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
     lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
     lost_results: bytes = b""  # a bitmap of the results that were deleted; from level 10 on
-    lost_data: bool = False  # a deleted result is known not to have been empty; from level 10 on
+    lost_data: bool = False
+    """A result that the node copied from a child workflow or the source of a fork was deleted.
+    Level 10 also sets it for the node's own tasks, but only for a result that was not empty."""
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
@@ -357,9 +361,8 @@ class FlowNode:
     def mark_lost(self, unit: int) -> None:
         self.lost = _with_bit(self.lost, unit)
 
-    def mark_result_lost(self, unit: int, had_data: bool) -> None:
+    def mark_result_lost(self, unit: int) -> None:
         self.lost_results = _with_bit(self.lost_results, unit)
-        self.lost_data |= had_data
 
 
 def _has_bit(bitmap: bytes, index: int) -> bool:

@@ -17,17 +17,23 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
-from coord.core.workflows.data.lost_results import (
-    FORK_REPEATS,
-    ITEM_DELETED,
-    LOST_IN_ANCESTOR,
-    input_warnings,
-    lost_list,
-)
-from coord.core.workflows.data.results import items_wanted
+from coord.core.workflows.data.lost_inputs import check_task_input
+from coord.core.workflows.data.lost_results import FORK_REPEATS, ITEM_DELETED, is_lost, lost_list
+from coord.core.workflows.data.results import items_wanted, without_result
+from coord.core.workflows.definitions.model import ArgumentKind
+from coord.core.workflows.errors import reason_of
+from coord.core.workflows.queries.reasons import reason_text
 from coord.core.workflows.queries.views import workflow_info
-from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
-from coord.core.workflows.state.tables import FlowTables, flow_tables
+from coord.core.workflows.state.records import (
+    FlowNode,
+    NodeState,
+    Part,
+    Parts,
+    Why,
+    Workflow,
+    is_handler,
+)
+from coord.core.workflows.state.tables import FlowTables, find_workflow, flow_tables
 from coord.node.codec.errors import UnreadableValueError
 from coord.node.codec.workflows.definitions import put_argument
 from coord.pb import workflow_pb2 as pb
@@ -85,14 +91,25 @@ def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
         message.index = place.first
 
 
-def check_items(state: State, task: Task | None) -> None:
-    """Raise `UnreadableValueError` if an item that a map's task works on no longer exists."""
-    if task is None or task.flow is None or is_handler(task):
-        return
+def lost_input_error(state: State, task: Task | None) -> str:
+    """Return the error of a task that needs a result that was deleted with its queue, or ""."""
+    if task is None or task.flow is None:
+        return ""
     tables, (serial, place, unit) = flow_tables(state), task.flow
     if source := lost_list(tables, tables.workflows[serial], place, unit):
         remedy = f"To compute it again, fork the workflow at node {source.of!r}. {FORK_REPEATS}"
-        raise UnreadableValueError(f"{ITEM_DELETED}. {remedy}", lost=True)
+        return f"{ITEM_DELETED}. {remedy}"
+    refused = check_task_input(tables, task, is_lost)
+    return "" if refused is None else reason_text(reason_of(refused))
+
+
+def check_results(state: State, namespace: str, workflow_id: str, node: str) -> None:
+    """Raise `UnreadableValueError` if a result of a node was deleted with its queue."""
+    tables = flow_tables(state)
+    workflow = find_workflow(tables, namespace, workflow_id)
+    place = None if workflow is None else tables.graph(workflow).places.get(node)
+    if workflow is not None and place is not None and is_lost(tables, workflow, place):
+        raise UnreadableValueError(reason_text((Why.RESULT_DELETED, node)), lost=True)
 
 
 def part_of(
@@ -106,8 +123,6 @@ def part_of(
     workflow = tables.workflows[task.flow.workflow]
     if message.is_handler:
         message.is_value = True
-        if workflow.lost_inputs is not None:
-            message.warnings.append(LOST_IN_ANCESTOR)
         payload = _handler_payload(state, workflow, read)
         return payload, len(payload) // _JSON_BYTES_A_RESULT
     if task.flow.unit >= 0:
@@ -136,11 +151,30 @@ def part_of(
             f"the parent workflow passed the field {missing[0]!r}, which does not exist, so this"
             " task gets null in its place. Correct the field's name, or always include the field"
         )
-    message.warnings.extend(
-        input_warnings(tables, workflow, task.flow.node, task.flow.unit, found.lost)
-    )
+    if child := _child_without_result(tables, workflow, task.flow.node, task.flow.unit):
+        message.warnings.append(
+            f"child workflow {child!r} has no result, because its output node failed or was"
+            " skipped, so this task gets an empty one. Give it an output node that always runs"
+        )
     message.workflow_input = whole
     return payload, work
+
+
+def _child_without_result(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> str:
+    """Return an input node of a task whose child workflow completed without a result, or ""."""
+    graph = tables.graph(workflow)
+    spec = graph.nodes[place]
+    names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
+    if not spec.input and spec.args is None and not unit:
+        names = [edge.node for edge in spec.after]
+    for name in names if unit >= 0 else ():
+        node = tables.nodes.get((workflow.serial, graph.places[name]))
+        if node is None or node.state is not NodeState.DONE or any((node.results or ())[:1]):
+            continue
+        child = tables.workflows.get(node.workflow)
+        if child is not None and without_result(tables, child) is not None:
+            return name
+    return ""
 
 
 def input_shown(state: State, task: Task, read: Read) -> bytes:

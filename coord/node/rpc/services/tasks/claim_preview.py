@@ -21,6 +21,7 @@ from coord.core.workflows.state.tables import flow_tables
 from coord.node.codec.lookup import StateLookup
 from coord.node.codec.tasks.commands import ClaimResponse
 from coord.node.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_message
+from coord.node.codec.workflows.inputs import lost_input_error
 from coord.node.rpc.call import Call
 from coord.pb import task_pb2 as pb
 
@@ -50,7 +51,7 @@ def show_claim(state: State, call: Call, shown: pb.TaskInfo, read: Read) -> None
         has_input = has_payload(state.task_tables, task)
     elif _may_read_workflow(state, call, task):
         node = as_first_handed_out(flow_tables(state), task)
-        has_input = node is not None or is_handler(task)
+        has_input = (node is not None or is_handler(task)) and not lost_input_error(state, task)
     else:
         shown.no_claim = "its input comes from a workflow that you may not read"
         return

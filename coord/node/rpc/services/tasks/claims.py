@@ -18,7 +18,7 @@ from coord.core.tasks.records import serial_of
 from coord.node.codec.errors import UnreadableValueError
 from coord.node.codec.lookup import StateLookup
 from coord.node.codec.tasks.commands import ClaimResponse, TaskKind
-from coord.node.codec.workflows.inputs import check_items
+from coord.node.codec.workflows.inputs import lost_input_error
 from coord.node.rpc.call import Call
 from coord.node.rpc.services.context import Backend, accepted
 from coord.node.rpc.services.tasks.withholding import Withholding, settle_dialect
@@ -204,8 +204,10 @@ class Claiming:
         for handed_out in tasks:
             if self._reading.is_spent:
                 await self._reading.room()
+            if why := lost_input_error(lookup.state, lookup.claimed_task(*handed_out[:2])):
+                unreadable[handed_out] = UnreadableValueError(why, lost=True)
+                continue
             try:
-                check_items(lookup.state, lookup.claimed_task(*handed_out[:2]))
                 if work := response.add(handed_out):
                     self._reading.spend(work)
             except UnreadableValueError as error:

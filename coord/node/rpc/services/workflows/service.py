@@ -27,6 +27,7 @@ from coord.core.workflows.state.search_index import Between, Ranges
 from coord.node.codec.errors import CodecError
 from coord.node.codec.workflows.commands import WorkflowKind
 from coord.node.codec.workflows.definitions import facts_in, value_in
+from coord.node.codec.workflows.inputs import check_results
 from coord.node.rpc.call import Call, Handler, Method, read_method
 from coord.node.rpc.needs import named, reads
 from coord.node.rpc.services.context import Backend, accepted, checked
@@ -248,6 +249,7 @@ class WorkflowService:
         limit = _page(await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES), request.limit)
 
         def show(read: Read) -> bytes:
+            check_results(backend.state, call.namespace, request.id, request.node)
             found, more = checked(
                 views.node_results(
                     backend.state, request.id, request.node, request.first, limit, call.namespace
