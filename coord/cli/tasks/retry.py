@@ -13,6 +13,7 @@ from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.cli.tasks.views import state_name
 from coord.client import CoordError, RunChange, TaskState
+from coord.client.diagnosis.failures import failed_parent_notice
 from coord.client.tasks.parked import change_json, preview_lines
 from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
@@ -64,6 +65,10 @@ async def retry(
         note("its mailbox agent has continued without it, and now gets its remaining dead letters")
     elif state is TaskState.DEAD:
         note("its mailbox agent would repeat its effects: see `coord mailbox dead-letters`")
+    else:
+        async with cli.client() as client:
+            if notice := await failed_parent_notice(client, task_id):
+                note(notice)
 
 
 async def _preview(cli: Remote, task_id: str, entry: int) -> RunChange:

@@ -142,6 +142,27 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     return failure
 
 
+async def failed_parent_notice(client: Client, task_id: str) -> str:
+    """Return what a person must know after retrying a task whose parent has failed, or ""."""
+    try:
+        task = await read_run(client, "task", task_id)
+        if task is None or _parent_of(task)[0] != "task" or not _parent_of(task)[1]:
+            return ""
+        parent = await read_run(client, *_parent_of(task))
+        if parent is None or not has_failed(parent):
+            return ""
+        upward = [task, parent, *await _failed_callers(client, parent)]
+        acted_on = await _acted_on(client, upward)
+        retried = [one for one in await _runs_to_retry(client, upward, acted_on) if one is not task]
+    except CoordError:  # the retry itself has succeeded
+        return ""
+    failure = Failure((task,), upward[-1], retried=tuple(retried), acted_on=acted_on)
+    commands = ", and then ".join(f"`{one}`" for one in failure.commands)
+    remedy = f"To continue it, run {commands}" if commands else "Its workflow cannot be resumed"
+    sentences = [f"Parent task {id_of(parent)} stays {parent.state}", remedy, failure.warning]
+    return " ".join(f"{one}." for one in sentences if one)
+
+
 async def _failed_children(client: Client, run: AnyRun) -> list[AnyRun]:
     """Return the children whose failures have ended a run, the earliest first. They may have been
     retried since."""

@@ -530,8 +530,9 @@ class Tasks:
         timeout_ms: Duration | None = None,
     ) -> TaskState:
         """Requeue a dead or cancelled task with fresh attempts, and return its state. The failed
-        children that it still needs run again too. If its mailbox agent has continued without it,
-        it ends as CANCELLED, and its dead letters are delivered again.
+        children that it still needs run again too, but a dead parent stays dead until you retry it.
+        If its mailbox agent has continued without it, it ends as CANCELLED, and its dead letters
+        are delivered again.
 
         `from_entry`, a result of `preview_retry`, first discards a step and what depends on it, and
         also retries the task's failed callers. The step's number is enough if only steps follow."""

@@ -338,6 +338,7 @@ def test_cancel_retry_redrive_explain(cli: Cli) -> None:
     cli.client.replies |= {
         "tasks.cancel": TaskState.CANCELLED,
         "tasks.retry": TaskState.READY,
+        "tasks.get": make_task(),
         "tasks.redrive": 3,
         "tasks.explain": TaskExplanation(
             TaskState.READY, "Two tasks go first.", ("BEHIND",), 2, 0, 1

@@ -228,3 +228,22 @@ async def test_the_guide_recovers_its_run(cluster) -> None:
         )
     await coord(cluster, re.findall(r"'(coord task retry [^']+)'", said)[0])
     assert await app.report.handle(task_id).result() == ["moon", "tides", "sun"]
+
+
+@pytest.mark.parametrize("root", ["report", "pipeline", "publish"])
+async def test_the_retry_of_a_child_names_the_command_for_its_parent(cluster, capsys, root) -> None:
+    app, topics = FanOut(), TOPICS[:1]
+    app.down.update(topics)
+    cluster.work(app.agent)
+    top = getattr(app, root)
+    handle = await (top.start if root == "pipeline" else top.submit)(topics)
+    await cluster.advance(5)
+    ids = {one.type: one.task_id for one in await cluster.client.tasks.list()}
+    app.down.clear()
+
+    said = await coord(cluster, f"coord task retry {ids['research']}") + capsys.readouterr().err
+    said = " ".join(said.split())
+    assert f"Parent task {ids['report']} stays dead" in said
+    (command,) = re.findall(r"`(coord [^`]+)`", said)
+    assert "stays" not in await coord(cluster, command) + capsys.readouterr().err
+    assert await handle.result() == ANSWERS[:1]

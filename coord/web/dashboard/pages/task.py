@@ -16,7 +16,7 @@ from coord.client import (
     OutputReset,
     TaskState,
 )
-from coord.client.diagnosis.failures import diagnose_failure, has_failed
+from coord.client.diagnosis.failures import diagnose_failure, failed_parent_notice, has_failed
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
 from coord.common.escapes import escape_text, json_text
@@ -156,7 +156,7 @@ async def retry(visit: Visit) -> str:
         return f"The agent has continued without {task_id}, and gets its remaining dead letters."
     if state is TaskState.DEAD:
         return f"The agent would repeat the effects of {task_id}. See its mailbox's dead letters."
-    return f"Requeued task {task_id}."
+    return f"Requeued task {task_id}. {await failed_parent_notice(visit.client, task_id)}".rstrip()
 
 
 @section.action("task/cancel")

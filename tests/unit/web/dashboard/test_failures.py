@@ -130,3 +130,13 @@ async def test_a_budget_is_found_behind_children_that_only_sleep() -> None:
         await d.press(page, "Raise budget")
         await d.cluster.advance(5)
         assert "tokens" not in subjects(await d.get("task", id=task_id))
+
+
+async def test_the_retry_of_a_child_alone_says_that_its_parent_stays_dead() -> None:
+    app = FanOut()
+    app.down.add("a")
+    async with dashboard() as d:
+        d.cluster.work(app.agent)
+        parent = (await app.report.submit(["a"])).task_id
+        said = str(await d.act("task/retry", id=await dead_child(d)))
+        assert f"{parent} stays dead. To continue it, run `coord task retry {parent}`" in said
