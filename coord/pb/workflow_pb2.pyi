@@ -1066,18 +1066,22 @@ class ForkWorkflowRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., new_id: _Optional[str] = ..., input: _Optional[bytes] = ..., definition: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., values: _Optional[_Iterable[bytes]] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ...) -> None: ...
 
 class SupplyValuesRequest(_message.Message):
-    __slots__ = ("workflow", "kind", "node", "at", "values")
+    __slots__ = ("workflow", "kind", "node", "at", "values", "task", "is_lost")
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     AT_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    IS_LOST_FIELD_NUMBER: _ClassVar[int]
     workflow: int
     kind: int
     node: int
     at: int
     values: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, workflow: _Optional[int] = ..., kind: _Optional[int] = ..., node: _Optional[int] = ..., at: _Optional[int] = ..., values: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    task: int
+    is_lost: bool
+    def __init__(self, workflow: _Optional[int] = ..., kind: _Optional[int] = ..., node: _Optional[int] = ..., at: _Optional[int] = ..., values: _Optional[_Iterable[bytes]] = ..., task: _Optional[int] = ..., is_lost: bool = ...) -> None: ...
 
 class SupplyValuesResponse(_message.Message):
     __slots__ = ()

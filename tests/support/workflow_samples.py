@@ -230,8 +230,10 @@ WORKFLOW_SAMPLES: dict[K, tuple[Message, Command]] = {
         ForkWorkflow("w1", "a", "w2", b"i", "w", values=(b"v",)),
     ),
     K.SUPPLY_VALUES: (
-        pb.SupplyValuesRequest(workflow=7, kind=2, node=3, at=4, values=[b"v"]),
-        SupplyValues(7, 2, 3, 4, (b"v",)),
+        pb.SupplyValuesRequest(
+            workflow=7, kind=2, node=3, at=4, values=[b"v"], task=5, is_lost=True
+        ),
+        SupplyValues(7, 2, 3, 4, (b"v",), 5, True),
     ),
 }
 

@@ -27,6 +27,9 @@ KEY_BYTES: Final = 32
 REF_BYTES: Final = 200
 """The memory that a `Ref` takes."""
 
+MAX_READ_BYTES: Final = 6 * 1024 * 1024
+"""The most bytes on disk that one step can look inside, since one request has to carry them."""
+
 PACKED_REF: Final = struct.Struct(f">{KEY_BYTES}sII")
 """The key, the size and the CRC of a `Ref` as bytes. Snapshots store this form."""
 

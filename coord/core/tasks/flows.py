@@ -185,6 +185,10 @@ class Flows(Protocol):
         `reads` its arguments."""
         ...
 
+    def read_by_declaration(self, level: int, task: Task, spec: TaskSpec) -> list[Value]:
+        """Return the values that `with_declared` looks inside."""
+        ...
+
     def digest_of_input(self, ctx: Context, task: Task) -> bytes:
         """Return the digest of what a new task works on; b"" if it cannot use the result cache."""
         ...

@@ -8,6 +8,8 @@ import pytest
 
 from agentnode import Agent, Concurrency, Context, Rate, Retry, key
 from coord.client import Parent, PayloadForm, TaskSpec, TaskState
+from coord.core.base.values import key_of
+from coord.storage.values.errors import ValueUnavailableError
 from coord.workflow.files import read_text
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.waiting import eventually
@@ -143,10 +145,10 @@ async def test_timeouts_count_the_wait_for_the_first_worker(cluster, option):
     assert "10000 ms" in (await get(cluster, stale)).last_error
 
 
-@pytest.mark.parametrize(("account", "note"), [(1.5, ""), ("ann", "x" * 2_000)], ids=["bad", "big"])
-async def test_a_task_whose_key_cannot_be_read_stops(cluster, account, note):
+@pytest.mark.parametrize("note", ["", "x" * 2_000], ids=["in memory", "on disk"])
+async def test_a_task_whose_key_is_invalid_stops(cluster, note):
     agent, calls = application(concurrency=Concurrency(key("account")), retry=Retry(1))
-    task_id = await submit(cluster, account, note)
+    task_id = await submit(cluster, 1.5, note)
     await serve(cluster, agent)
     task = await get(cluster, task_id)
     assert (calls, task.state) == ([], TaskState.DEAD)
@@ -154,7 +156,44 @@ async def test_a_task_whose_key_cannot_be_read_stops(cluster, account, note):
     await cluster.client.tasks.retry(task_id)
     await cluster.advance(5)
     assert (await get(cluster, task_id)).spec.max_attempts == 1
-    assert len(calls) == (1 if note else 0)
+    assert calls == []
+
+
+async def test_payloads_on_disk_get_their_keys_and_keep_their_order(cluster):
+    agent, calls = application(concurrency=Concurrency(key("account"), strategy="ordered"))
+    sizes = [1, 2_000, 1, 700_000, 2_000, 2_000]
+    ids = [await submit(cluster, "ann", str(at) * size) for at, size in enumerate(sizes)]
+    await serve(cluster, agent)
+    assert "".join(note[0] for _, note in calls) == "012345"
+    keys = {(await get(cluster, one)).spec.concurrency_key for one in ids}
+    assert [one.endswith("ann") for one in keys] == [True]
+
+
+@pytest.mark.parametrize("fate", ["lost", "back", "cancelled"])
+async def test_a_payload_that_the_leader_cannot_read(cluster, monkeypatch, fate):
+    agent, calls = application(labels={"who": key("account")})
+    ids = [await submit(cluster, name, "x" * 2_000) for name in ("ann", "bob", "cy")]
+    values = cluster._server.state_machine.values
+    missing, request = key_of((await get(cluster, ids[1])).payload), values.request
+
+    def without_bob(keys, done):
+        if missing in keys:
+            done(ValueUnavailableError(missing, lost=fate == "lost"))
+        else:
+            request(keys, done)
+
+    monkeypatch.setattr(values, "request", without_bob)
+    await serve(cluster, agent, 8)
+    check_state(cluster)
+    if fate == "lost":
+        assert "cannot be read from its arguments" in (await get(cluster, ids[1])).last_error
+    elif fate == "back":
+        assert calls == []
+        monkeypatch.undo()
+    else:
+        await cluster.client.tasks.cancel(ids[1])
+    await cluster.advance(8)
+    assert sorted(name for name, _ in calls) == ["ann", *["bob"] * (fate == "back"), "cy"]
 
 
 async def test_a_task_stops_until_its_limit_exists(cluster):
@@ -217,10 +256,11 @@ nodes:
 
 
 @pytest.mark.parametrize("is_paused", [False, True])
-async def test_the_nodes_of_a_workflow_file(cluster, is_paused):
+@pytest.mark.parametrize("padding", ["", "x" * 2_000], ids=["in memory", "on disk"])
+async def test_the_nodes_of_a_workflow_file(cluster, is_paused, padding):
     agent, _ = application(fairness=key("account"), retry=Retry(1))
     flows = cluster.client.workflows
-    await flows.start(read_text(FLOW), {"owner": "bob"}, workflow_id="w")
+    await flows.start(read_text(FLOW), {"owner": "bob", "text": padding}, workflow_id="w")
     if is_paused:
         await flows.pause("w")
     await serve(cluster, agent)

@@ -2,11 +2,14 @@
 
 A background job visits the tasks in submission order, and each enters its queue again as a new task
 would. Meanwhile the queue assigns nothing, so no task overtakes an older one with the same key. A
-task that cannot get its options is dead, as its submit would have been rejected."""
+task that cannot get its options is dead, as its submit would have been rejected.
+
+The state machine cannot read arguments that are on disk. At such a task the job waits, until the
+leader has read them and logged them again (`coord.core.workflows.operations.supply`)."""
 
 from __future__ import annotations
 
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import Final
 
 from coord.common.pointers import is_pointer
@@ -14,6 +17,7 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import labels_of
+from coord.core.base.values import MAX_READ_BYTES, Ref
 from coord.core.tasks.attempts.leases import time_out_waiting
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.computed import LABEL
@@ -21,6 +25,7 @@ from coord.core.tasks.conflicts import check_conflicts
 from coord.core.tasks.declared.arguments import parse_payload, read_payload
 from coord.core.tasks.declared.early import (
     MAY_DEBOUNCE,
+    SUPPLY_LEVEL,
     WITHOUT_ARGUMENTS,
     as_requested,
     missed_declaration,
@@ -41,15 +46,48 @@ from coord.core.tasks.transitions import announce_ready, leave
 
 _ROWS_PER_STEP: Final = 64  # skipping this many other tasks counts as one step
 _STEPS_PER_TASK: Final = 3
+_BYTES_PER_ROW: Final = 16  # of arguments on disk, which have to be parsed
+SUPPLY_STEPS: Final = 512
+"""The steps that a queue takes when it gets values. The leader reads ahead for as many."""
 
 
 def catch_up(ctx: Context, tables: TaskTables, max_steps: int) -> int:
     """Do about `max_steps` steps for all queues, and return their number."""
-    done = 0
-    for name in list(islice(tables.declared.catching_up, max_steps)):
+    declared, done = tables.declared, 0
+    for name in list(islice(filterfalse(declared.is_waiting, declared.catching_up), max_steps)):
         if done < max_steps:
             done += _catch_up_queue(ctx, tables, name, max_steps - done)
     return min(done, max_steps)
+
+
+def own_values(tables: TaskTables, level: int, serial: int) -> list[Ref]:
+    """Return the values that a queue needs for the task at which it waits; [] if it does not."""
+    name = tables.declared.waiting.get(serial)
+    declared = None if name is None else _missed_in(tables, name, serial)
+    return [] if declared is None else _on_disk(tables, level, serial, declared)
+
+
+def wanted_values(tables: TaskTables, level: int, serial: int) -> list[Ref]:
+    """Return those values, and the ones for as many later tasks as fit into `SUPPLY_STEPS`."""
+    name, found = tables.declared.waiting[serial], own_values(tables, level, serial)
+    rows = _rows_for(found)
+    for later in tables.tasks.keys_between(serial, inclusive=(False, False)):
+        declared = _missed_in(tables, name, later)
+        refs = [] if declared is None else _on_disk(tables, level, later, declared)
+        rows += 1 if declared is None else 1 + _rows_for(refs)
+        if rows > SUPPLY_STEPS * _ROWS_PER_STEP:
+            break
+        found += refs
+    return list(dict.fromkeys(found))
+
+
+def continue_with_values(ctx: Context, tables: TaskTables, serial: int, *, is_lost: bool) -> None:
+    """Continue the queue that waits at a task. If its arguments are lost, the task is dead."""
+    name = tables.declared.waiting.remove(serial)
+    declared = _missed_in(tables, name, serial)
+    if is_lost and declared is not None:
+        _give_options(ctx, tables, tables.tasks.edit(serial), declared)
+    _catch_up_queue(ctx, tables, name, SUPPLY_STEPS)
 
 
 def _catch_up_queue(ctx: Context, tables: TaskTables, name: Name, max_steps: int) -> int:
@@ -57,18 +95,49 @@ def _catch_up_queue(ctx: Context, tables: TaskTables, name: Name, max_steps: int
     serials = list(islice(tables.tasks.keys_between(first, inclusive=(True, True)), max_rows))
     rows = 0
     for serial in serials:
-        task, rows = tables.tasks.get(serial), rows + 1
-        if task is not None and task.queue == name and task.state in (READY, SCHEDULED):
-            declared = missed_declaration(tables, task)
-            if declared is not None:
-                _give_options(ctx, tables, tables.tasks.edit(serial), declared)
-                rows += _STEPS_PER_TASK * _ROWS_PER_STEP
+        declared, rows = _missed_in(tables, name, serial), rows + 1
+        if declared is not None:
+            refs = _on_disk(tables, ctx.level, serial, declared)
+            if any(ctx.refs.at_hand(one) is None for one in refs):
+                tables.declared.catch_up(name, serial)
+                tables.declared.waiting.insert(serial, name)
+                return 1 + rows // _ROWS_PER_STEP
+            _give_options(ctx, tables, tables.tasks.edit(serial), declared)
+            rows += _rows_for(refs)
         if rows >= max_rows:
             tables.declared.catch_up(name, serial + 1)
             return max_steps
     if name in tables.queues:
         announce_ready(ctx, tables.queues[name])
     return 1 + rows // _ROWS_PER_STEP
+
+
+def _missed_in(tables: TaskTables, name: Name, serial: int) -> TaskType | None:
+    """Return the declaration that a task has missed, if it is waiting in this queue."""
+    task = tables.tasks.get(serial)
+    if task is None or task.queue != name or task.state not in (READY, SCHEDULED):
+        return None
+    return missed_declaration(tables, task)
+
+
+def _on_disk(tables: TaskTables, level: int, serial: int, declared: TaskType) -> list[Ref]:
+    """Return the values on disk that a task's options come from, if one request can carry them."""
+    task = tables.tasks[serial]
+    if level < SUPPLY_LEVEL or task.options.early & WITHOUT_ARGUMENTS:
+        return []
+    if task.flow is not None:
+        values = tables.flows.read_by_declaration(level, task, as_requested(tables, task))
+    elif isinstance(task.payload, Ref) and open_options(declared, as_requested(tables, task)):
+        values = [task.payload]
+    else:
+        return []
+    refs = [one for one in dict.fromkeys(values) if isinstance(one, Ref)]
+    return refs if sum([one.size for one in refs]) <= MAX_READ_BYTES else []
+
+
+def _rows_for(refs: list[Ref]) -> int:
+    """Return the cost of giving a task its options, in rows."""
+    return _STEPS_PER_TASK * _ROWS_PER_STEP + sum([one.size for one in refs]) // _BYTES_PER_ROW
 
 
 def _give_options(ctx: Context, tables: TaskTables, task: Task, declared: TaskType) -> None:
@@ -92,7 +161,7 @@ def _completed(
     its arguments, the options that come from them stay unset."""
     own = as_requested(tables, task)
     if task.flow is None:
-        texts = _texts(declared, own) if reads else _no_texts(declared, own)
+        texts = _texts(ctx, declared, own) if reads else _no_texts(declared, own)
         spec = merged(tables, task.queue, own, declared, texts)
     else:
         spec = tables.flows.with_declared(ctx, task, own, reads)
@@ -113,9 +182,9 @@ def _completed(
     return None if check_bounds(ctx, tables, task.queue, task.type, spec.needs) else spec
 
 
-def _texts(declared: TaskType, spec: TaskSpec) -> dict[str, str]:
-    """The state machine cannot read a payload that is on disk or uploaded."""
-    payload = spec.payload
+def _texts(ctx: Context, declared: TaskType, spec: TaskSpec) -> dict[str, str]:
+    """The state machine cannot read a payload that is uploaded, or that no node could supply."""
+    payload = ctx.refs.at_hand(spec.payload) if ctx.level >= SUPPLY_LEVEL else spec.payload
     if not declared.binding.options or not isinstance(payload, bytes) or is_pointer(payload):
         return {}
     return read_payload(declared.binding, parse_payload(payload))

@@ -280,7 +280,7 @@ def _size(tables: TypeTables) -> int:
 
 
 def _is_catching_up(tables: TypeTables) -> bool:
-    return tables.declared.catching_up.size > 0
+    return tables.declared.catching_up.size > tables.declared.waiting.size
 
 
 def _catch_up(ctx: Context, tables: TypeTables, max_steps: int) -> int:
@@ -310,6 +310,8 @@ def _check(state: State) -> None:
     invariant(list(declared.queues) == sorted(ranked), "queues with catalogs", list(ranked))
     size = sum([one.size for one in declared.catalogs.values()])
     invariant(size == declared.size, "size of catalogs", declared.size)
+    for serial, queue in declared.waiting.items():
+        invariant(declared.catching_up.get(queue) == serial, "a catch-up waits at its task", queue)
     for session_id, _ in declared.declarers:
         invariant(session_id in state.sessions, "a declarer has a session", session_id)
 

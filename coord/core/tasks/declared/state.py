@@ -40,6 +40,7 @@ class Declarations:
         "queues",
         "ranked",
         "size",
+        "waiting",
     )
 
     def __init__(self, versions: Versions) -> None:
@@ -54,6 +55,8 @@ class Declarations:
         self.catching_up: Table[Name, int] = Table(
             "type_catch_ups", _encode_catch_up, _decode_catch_up, place=722
         )
+        # Those that wait for the leader to supply the arguments of that task, by its serial.
+        self.waiting: Table[int, Name] = Table("type_waits", _encode_wait, _decode_wait, place=723)
         # ---- derived
         self.ranked: dict[Name, list[Catalog]] = {}  # by queue, in order of precedence
         self.queues: SortedKeys[Name] = SortedKeys()  # the keys of `ranked`
@@ -63,13 +66,19 @@ class Declarations:
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.catalogs, self.declarers, self.catching_up]
+        return [self.catalogs, self.declarers, self.catching_up, self.waiting]
 
     def catch_up(self, queue: Name, serial: int) -> None:
         """Have the early tasks of a queue get their options, from this serial on."""
+        if self.is_waiting(queue):
+            self.waiting.remove(self.catching_up[queue])
         if queue in self.catching_up:
             serial = min(serial, self.catching_up.remove(queue))
         self.catching_up.insert(queue, serial)
+
+    def is_waiting(self, queue: Name) -> bool:
+        """Return whether a queue cannot continue to catch up until the leader supplies values."""
+        return queue in self.catching_up and self.waiting.get(self.catching_up[queue]) == queue
 
     def holds(self, queue: Name) -> bool:
         """Return whether a queue assigns no tasks, because it is catching up."""
@@ -162,3 +171,11 @@ def _encode_catch_up(queue: Name, serial: int) -> Row:
 
 def _decode_catch_up(row: GivenRow) -> tuple[Name, int]:
     return (row[0], row[1]), row[2]
+
+
+def _encode_wait(serial: int, queue: Name) -> Row:
+    return (serial, *queue)
+
+
+def _decode_wait(row: GivenRow) -> tuple[int, Name]:
+    return row[0], (row[1], row[2])

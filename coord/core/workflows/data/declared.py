@@ -44,12 +44,12 @@ _Source = tuple[Value | Parts | None, str]  # JSON and a path in it; None if the
 
 
 def read_by_declaration(
-    ctx: Context, tables: FlowTables, workflow: Workflow, spec: Any, unit: Unit
+    level: int, tables: FlowTables, workflow: Workflow, spec: Any, unit: Unit
 ) -> list[Value]:
     """Return the values that `declared_task` looks inside. `spec` is any work of a node."""
     declared = declaration_of(tables, workflow, spec)
     return (
-        [] if declared is None else _values(_sources(ctx, tables, workflow, spec, declared, unit))
+        [] if declared is None else _values(_sources(level, tables, workflow, spec, declared, unit))
     )
 
 
@@ -71,7 +71,7 @@ def declared_task(
         return refused
     texts = {one.option: "" for one in open_options(declared, spec)}
     if texts and unit is not None:
-        sources = _sources(ctx, tables, workflow, spec, declared, unit)
+        sources = _sources(ctx.level, tables, workflow, spec, declared, unit)
         if not are_at_hand(ctx, _values(sources)):
             return too_much_to_read()
         reader = Reader(ctx)
@@ -126,7 +126,7 @@ def _values(sources: dict[str, _Source]) -> list[Value]:
 
 
 def _sources(
-    ctx: Context,
+    level: int,
     tables: FlowTables,
     workflow: Workflow,
     spec: TaskSpec,
@@ -137,7 +137,7 @@ def _sources(
     wanted = {one.path[0].names[0] for one in open_options(declared, spec)}
     if not wanted:
         return {}
-    given = _input(ctx, tables, workflow, unit)
+    given = _input(level, tables, workflow, unit)
     if not (given.arguments or given.before or given.items or given.is_value):
         return {_WHOLE: (given.parts or given.payload, "")}
     parameters = declared.binding.parameters
@@ -150,12 +150,12 @@ def _sources(
     return found
 
 
-def _input(ctx: Context, tables: FlowTables, workflow: Workflow, unit: Unit) -> Input:
+def _input(level: int, tables: FlowTables, workflow: Workflow, unit: Unit) -> Input:
     place, node, number = unit
     if number < 0:
         return Input(result_to_undo(tables, workflow, place, node, ~number) or b"", is_value=True)
     if tables.graph(workflow).nodes[place].map is None:
-        return input_of(tables, workflow, place, node, ctx.level)
+        return input_of(tables, workflow, place, node, level)
     return input_of_unit(tables, workflow, place, number, lambda _: b"null")
 
 

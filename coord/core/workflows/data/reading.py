@@ -13,13 +13,10 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.base.values import Ref, Value, inline_only
+from coord.core.base.values import MAX_READ_BYTES, Ref, Value, inline_only
 from coord.core.workflows.state.holding import drop_values
 from coord.core.workflows.state.records import Job, JobKind, WaitKey, Workflow
 from coord.core.workflows.state.tables import FlowTables, waiting_size
-
-MAX_READ_BYTES: Final = 6 * 1024 * 1024
-"""The most bytes on disk that one step can look inside, since one request has to carry them."""
 
 _READ_AHEAD_BYTES: Final = 1024 * 1024
 

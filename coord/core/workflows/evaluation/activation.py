@@ -173,7 +173,7 @@ def _waits_to_begin(
         needed = read_by_start(ctx, tables, workflow, place, node)
     else:
         needed = read_by_options(tables, workflow, options_of(spec.computed, undo=False))
-        needed += read_by_declaration(ctx, tables, workflow, spec.does, (place, node, 0))
+        needed += read_by_declaration(ctx.level, tables, workflow, spec.does, (place, node, 0))
     return wait_for_values(ctx, tables, Job(kind, workflow.serial, place), needed)
 
 
@@ -209,7 +209,7 @@ def _read_by_unit(
         return read_by_start(ctx, tables, workflow, place, node, unit)
     first, *others = [one.payload for one in found[0]]
     own = read_by_options(tables, workflow, options_of(spec.computed, undo=False), first, others)
-    return own + read_by_declaration(ctx, tables, workflow, spec.does, (place, node, unit))
+    return own + read_by_declaration(ctx.level, tables, workflow, spec.does, (place, node, unit))
 
 
 def _begin_wait(

@@ -158,7 +158,7 @@ def _make_next_task(
         options = options_of(tables.graph(workflow).nodes[place].computed, undo=True)
         needed = read_by_options(tables, workflow, options, undone)
         unit = (place, node, ~node.undoing)
-        needed += read_by_declaration(ctx, tables, workflow, spec, unit)
+        needed += read_by_declaration(ctx.level, tables, workflow, spec, unit)
         if wait_for_values(ctx, tables, Job(JobKind.UNDO, workflow.serial), needed):
             node.undoing += 1
             return True

@@ -8,13 +8,14 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value
 from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.data import legacy
-from coord.core.workflows.data.declared import declared_task
+from coord.core.workflows.data.declared import declared_task, read_by_declaration
 from coord.core.workflows.data.digests import digest_of_input, may_have_used_board
 from coord.core.workflows.data.inputs import input_size
 from coord.core.workflows.data.lost_results import READERS_FAIL_LEVEL, record_deletion
@@ -230,6 +231,15 @@ class Hooks:
         has_input = reads and not is_handler(task)
         unit = (place, tables.nodes[serial, place], number) if has_input else None
         return declared_task(ctx, tables, tables.workflows[serial], spec, unit)
+
+    def read_by_declaration(self, level: int, task: Task, spec: TaskSpec) -> list[Value]:
+        """Return the values that `with_declared` looks inside."""
+        assert task.flow is not None
+        if is_handler(task):
+            return []
+        tables, (serial, place, number) = self._tables, task.flow
+        unit = (place, tables.nodes[serial, place], number)
+        return read_by_declaration(level, tables, tables.workflows[serial], spec, unit)
 
     def digest_of_input(self, ctx: Context, task: Task) -> bytes:
         """Return the digest of what a new task works on; b"" if it cannot use the result cache."""

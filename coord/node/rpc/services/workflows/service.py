@@ -11,13 +11,13 @@ from coord.core.auth.authorize import valid_grants
 from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
-from coord.core.base.values import Read, inline_only
+from coord.core.base.values import MAX_READ_BYTES, Read, inline_only
 from coord.core.explain.workflow import explain_workflow
 from coord.core.state import State
 from coord.core.tasks.commands.shared import span_of_task
 from coord.core.tasks.queries import check_held
 from coord.core.workflows.data.inputs import works_on
-from coord.core.workflows.data.reading import MAX_READ_BYTES, too_much_to_read
+from coord.core.workflows.data.reading import too_much_to_read
 from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import span_of_definition, span_of_workflow
 from coord.core.workflows.operations.fork import ForkWorkflow, read_by_fork
