@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
+from agentnode import Context
 from coord.client import TaskFailedError, TaskState
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.page_project import project_of
@@ -139,3 +140,40 @@ async def test_the_worker_reference():
         assert (await (await page.export.submit(["printenv", "COORD_TOKEN"])).result()).strip()
         task = await cluster.client.tasks.submit("texts", b'"quiet"')
         assert await cluster.client.tasks.result(task.task_id) == b'"QUIET"'
+
+
+async def test_a_rotated_key_parks_no_run(cluster, monkeypatch):
+    guide = Page("guides/steps.md", "", "Write a step").module()
+
+    @guide.agent.task()
+    async def localize_later(ctx: Context) -> str:
+        text = await guide.localize.function(ctx, "hello")
+        await ctx.wait("go")
+        return text
+
+    monkeypatch.setenv("TRANSLATOR_KEY", "old")
+    cluster.work(guide.agent)
+    handle = await localize_later.submit()
+    await cluster.advance(minutes=1)
+    monkeypatch.setenv("TRANSLATOR_KEY", "new")
+    await handle.signal("go")
+    assert await handle.result() == "fr: hello"
+
+
+@pytest.mark.parametrize("outages", [4, 5])
+async def test_an_order_is_shipped_or_refunded(cluster, outages):
+    guide = Page("guides/steps.md", "", "Retry a step").module()
+    errors, carrier = iter([ConnectionError()] * outages), guide.ship
+
+    class Carrier:
+        async def ship(self, order_id: str) -> None:
+            if error := next(errors, None):
+                raise error
+            await carrier(order_id)
+
+    guide.ship = Carrier().ship
+    cluster.work(guide.agent)
+    handle = await guide.fulfill.submit("o1")
+    await cluster.advance(hours=1)
+    expected = (TaskState.DEAD, [], ["o1"]) if outages == 5 else (TaskState.COMPLETED, ["o1"], [])
+    assert (await handle.status(), guide.shipped, guide.refunded) == expected

@@ -1,4 +1,4 @@
-"""The four invariants of a replay. docs/reference/replay-rules.md states them for users.
+"""The four invariants of a replay. docs/reference/default-replay.md states them for users.
 
 What the world has seen of a run stays true, and happens once. A *commitment* is a recorded call
 that the world has seen: a *decision*, which the run has waited for, or an *action*.
