@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from agentnode import Context
+from agentnode import Context, days
 from coord.client import TaskFailedError, TaskState
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.page_project import project_of
@@ -173,7 +173,7 @@ async def test_an_order_is_shipped_or_refunded(cluster, outages):
 
     guide.ship = Carrier().ship
     cluster.work(guide.agent)
-    handle = await guide.fulfill.submit("o1")
+    handle = await guide.fulfill.options(retention_ms=days(1)).submit("o1")
     await cluster.advance(hours=1)
     expected = (TaskState.DEAD, [], ["o1"]) if outages == 5 else (TaskState.COMPLETED, ["o1"], [])
     assert (await handle.status(), guide.shipped, guide.refunded) == expected
