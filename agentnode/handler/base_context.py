@@ -53,7 +53,7 @@ class BaseContext:
         self._attempt = claim.attempt
         self._run = run or DefaultRun(held, services)
         knows_its_step.set(True)
-        self._children = Children(claim.workflow)
+        self._children = Children(claim.workflow, self._run.doubt)
         self.task_id: str = claim.task_id
         self.queue: str = claim.queue
         self.type: str = claim.type

@@ -8,9 +8,7 @@ from typing import Any, Final
 
 from pydantic import BaseModel, RootModel
 
-from agentnode.base.logs import get_logger
 from agentnode.base.prerequisites import NOTHING, Prerequisites
-from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.errors import PermanentError
 from agentnode.handler.draft import Draft, drawing
 from agentnode.handler.results import Item, Result
@@ -22,10 +20,11 @@ _NO_NODES: Final = Draft("children")  # shared by the attempts that add none
 
 
 class Children:
-    """The nodes that one attempt has added. They are committed with its result, or not at all."""
+    """The nodes that one attempt has added. They are committed with its result, or not at all.
+    For `doubt`, see `Run.doubt`."""
 
-    def __init__(self, place: WorkflowPart | None) -> None:
-        self._place = place
+    def __init__(self, place: WorkflowPart | None, doubt: Callable[[str, str], None]) -> None:
+        self._place, self._doubt = place, doubt
         self._draft = _NO_NODES
 
     @property
@@ -78,8 +77,10 @@ class Children:
                 f"a map needs the items of {node!r}, but its task returned a {kind}: {_REMEDY}"
             )
         if is_bare:
-            log = get_logger("agentnode.children")
-            log.warning("the map over this result is empty", node=node, type=kind, fix=_REMEDY)
+            self._doubt(
+                f"items {node}",
+                f"the map over this result is empty, because {node!r} returned a {kind}: {_REMEDY}",
+            )
         return replace(given, items=()) if is_flattened else given
 
     def committed(self, result: object) -> tuple[object, Commit | None]:
@@ -95,9 +96,11 @@ class Children:
                 and self._place.HasField("index")
                 and not self._place.items_wanted
             ):
-                warn_once_per_process(
+                self._doubt(
+                    f"items {self._place.node}",
                     f"the items that map {self._place.node!r} returns are dropped, because no map"
-                    " flattens them. If a fork or an upgrade adds flatten(), run this map again"
+                    " flattens them. Add flatten(), or return no items. If a fork or an upgrade"
+                    " adds flatten(), run this map again",
                 )
             given = replace(
                 given, items=given.items if self._place.items_wanted else None, facts={}

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import threading
 from contextvars import ContextVar
+from functools import partial
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.replay.run import Run
+from coord.client.serializer.doubts import on_doubt
 
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
     "context", default=None
@@ -25,5 +28,11 @@ def current_context() -> AsyncTaskContext | TaskContext | None:
 def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     """Call this in the asyncio task or the thread of the handler."""
     current_handler.set(context)
+    on_doubt.set(partial(_stop_for_doubt, context._run) if context._run.is_strict else None)
     if not has_run_handlers.is_set():
         has_run_handlers.set()
+
+
+def _stop_for_doubt(run: Run, text: str) -> None:
+    if not run.has_ended:  # a background task may outlive the handler
+        run.doubt("value", text)

@@ -15,7 +15,7 @@ from typing import Final, Protocol, TypeVar
 from agentnode.base.held import HeldTask
 from agentnode.base.quota import when_room
 from agentnode.errors import PermanentError, TaskRestarting
-from agentnode.handler.context import ContextServices
+from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord.client import CoordError, Parent
 from coord.common.records import dataclass
@@ -23,6 +23,10 @@ from coord.common.records import dataclass
 CHILDREN_LEVEL: Final = 8
 _LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})
 _PARENT_REFUSED: Final = _LEASE_REFUSED | {"TASK_FINISHED", "TASK_NOT_FOUND", "LEVEL_TOO_LOW"}
+_UNKEYED: Final = (
+    "the handler submits work outside a step, without an idempotency key or workflow ID, so every"
+    " replay would submit it again. Use ctx.start or ctx.call, or pass a key or an ID"
+)
 
 _T = TypeVar("_T")
 _T_co = TypeVar("_T_co", covariant=True)
@@ -34,10 +38,13 @@ class _Submit(Protocol[_T_co]):
 
 @dataclass(slots=True)
 class _Attempt:
-    held: HeldTask
-    services: ContextServices
+    run: Run
     ended: bool = False
     has_unkeyed_submit: bool = False
+
+    @property
+    def held(self) -> HeldTask:
+        return self.run.held
 
     # Not `@contextmanager`, which fails on an exception that is a frozen dataclass.
     def __enter__(self) -> None:
@@ -49,8 +56,16 @@ class _Attempt:
         if self.has_unkeyed_submit and runs_again:
             self.warn_of_duplicates()
 
+    def note_unkeyed_submit(self) -> None:
+        """The default rules warn only once the handler is interrupted."""
+        if self.run.is_strict:
+            self.run.doubt("submit", _UNKEYED)
+        self.has_unkeyed_submit = True
+        if self.held.claim.lost_leases:  # a worker that crashed could not warn
+            self.warn_of_duplicates()
+
     def warn_of_duplicates(self) -> None:
-        self.services.warnings.warn(
+        self.run.services.warnings.warn(
             self.held,
             "submit",
             "an interrupted handler submits work without an idempotency key or workflow ID. If two"
@@ -60,18 +75,17 @@ class _Attempt:
     async def has_lease(self) -> bool:
         if self.held.lost:
             return False
-        confirm = self.services.leases.confirm(self.held)
-        return await asyncio.wrap_future(
-            asyncio.run_coroutine_threadsafe(confirm, self.services.loop)
-        )
+        services = self.run.services
+        confirm = services.leases.confirm(self.held)
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(confirm, services.loop))
 
 
 current_parent: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
 
 
-def as_parent(held: HeldTask, services: ContextServices) -> AbstractContextManager[None]:
+def as_parent(run: Run) -> AbstractContextManager[None]:
     """Run a handler in the block. Call this in the asyncio task or the thread of that handler."""
-    return _Attempt(held, services)
+    return _Attempt(run)
 
 
 def _running() -> _Attempt | None:
@@ -93,7 +107,7 @@ def held_by_handler() -> HeldTask | None:
 def slot_lent() -> AbstractContextManager[None]:
     """Lend the slot of the calling handler while the block runs. Elsewhere, do nothing."""
     attempt = _running()
-    return nullcontext() if attempt is None else attempt.services.lend_slot(attempt.held)
+    return nullcontext() if attempt is None else attempt.run.services.lend_slot(attempt.held)
 
 
 async def submit_as_child(submit: _Submit[_T], *, keyed: bool) -> _T:
@@ -105,9 +119,7 @@ async def submit_as_child(submit: _Submit[_T], *, keyed: bool) -> _T:
     holder submits that child, and must be the one that creates it."""
     attempt = _running()
     if attempt is not None and not keyed and current_step() is None:
-        attempt.has_unkeyed_submit = True
-        if attempt.held.claim.lost_leases:  # a worker that crashed could not warn
-            attempt.warn_of_duplicates()
+        attempt.note_unkeyed_submit()
     if attempt is None or attempt.held.claim.feature_level < CHILDREN_LEVEL:
         return await submit(parent=None)
     try:

@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, core_schema
 
-from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.values import ValueType
 from agentnode.handler.workflow_input import Given
 from coord.client import Delivery, LockGrant, NewMessage
+from coord.client.serializer.doubts import doubt
 from coord.client.serializer.schemas import VIEW
 from coord.common.records import dataclass
 from coord.workflow.arguments import json_list
@@ -101,9 +101,10 @@ class Results(Generic[T]):
     @classmethod
     def _of_json(cls, values: list[T]) -> Results[T]:
         if any(one is None for one in values):
-            warn_once_per_process(
+            doubt(
                 "Results[X | None] read a null in a JSON list as a result. Across a child workflow,"
-                " a failed item is null too: return a value other than None, and use Results[X]"
+                " a failed item is null too: return a value other than None, and use Results[X]",
+                "agentnode",
             )
         return cls._of(values)
 

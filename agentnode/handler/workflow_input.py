@@ -114,15 +114,17 @@ def payload_of(claim: ClaimedTask) -> bytes | Payload:
     return Payload(claim.payload, claim.payload_form) if claim.payload_form else claim.payload
 
 
-def parts_of(held: HeldTask, services: ContextServices) -> list[Part]:
+def parts_of(
+    held: HeldTask, services: ContextServices, doubt: Callable[[str, str], None]
+) -> list[Part]:
     """Return what a task works on; [] if that is its payload. Raises PermanentError if the input of
-    the workflow does not fit."""
+    the workflow does not fit. For `doubt`, see `Run.doubt`."""
     claim, flows = held.claim, services.flows
     place = claim.workflow
     if place is None or claim.payload_form == PayloadForm.NONE:
         return []
     for text in place.warnings:
-        services.warnings.warn(held, text, text)
+        doubt(text, text)
     if not (place.arguments or place.inputs or place.items):
         return [Part("", claim.payload or None)] if place.is_value else []
     payload = json_list(place.items) if place.items else claim.payload

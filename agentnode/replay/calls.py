@@ -37,6 +37,7 @@ MAX_KEY_BYTES: Final = 1_024
 CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval
 _FOLLOW_UPS: Final = ("$task:", "$workflow:", "$reply", "$board:", "$approval:")
+_CONTEXT_CLASS: Final = "<class 'agentnode.handler.context."  # as the serializer's error names it
 _UNCHANGED: Final = frozenset({str, int, bool})  # by a round trip through JSON
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
 
@@ -269,8 +270,11 @@ def _identity(
     try:
         text = ENCODERS[fields].encode(parts + context)
     except (TypeError, ValueError, RecursionError) as error:
+        problem = text_of(error)
+        remedy = "pass only plain data, or give the call a key that no other call of the task has"
+        if _CONTEXT_CLASS in problem:
+            remedy = "do not pass the context, and call agentnode.current_context() in the function"
         raise PermanentError(
-            f"the arguments of {name!r} cannot identify the call ({text_of(error)}): pass only"
-            " plain data, or give the call a key that no other call of the task has"
+            f"the arguments of {name!r} cannot identify the call ({problem}): {remedy}"
         ) from None
     return name, f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"

@@ -38,6 +38,7 @@ import os
 import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
+from functools import partial
 from typing import Any, cast
 
 from agentnode.base.durations import Duration, to_ms
@@ -121,7 +122,7 @@ class ExecRunner:
             if self._dialogue:
                 await run.load()
                 run.watch(None)
-            if parts := parts_of(held, services):
+            if parts := parts_of(held, services, partial(services.warnings.warn, held)):
                 claim = claim._replace(payload=await composed(parts))
         except Exception as error:
             return from_exception(error, ())

@@ -236,7 +236,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
             args, kwargs = await read_stably(run, *_reading(handler, given, context))
         else:
             args, kwargs = handler._arguments(given, context)
-        with as_parent(held, services):
+        with as_parent(run):
             work = handler.function(*args, **kwargs)
             run.watch(work, own_task.cancel)
             outcome = _done(handler, context, await work)
@@ -268,7 +268,7 @@ async def _input(handler: Handler, run: Run) -> Input:
     held, restart = run.held, run.history.restart
     if restart is not None:
         return Payload(restart.outcome, json.loads(restart.detail)["form"])
-    parts = parts_of(held, run.services)
+    parts = parts_of(held, run.services, run.doubt)
     return await handler.form.gathered(parts) if parts else payload_of(held.claim)
 
 
@@ -331,7 +331,7 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
                 args, kwargs = read_stably_blocking(run, *reading, context._on_loop)
             else:
                 args, kwargs = handler._arguments(given, context)
-            with as_parent(held, services):
+            with as_parent(run):
                 outcome = _done(handler, context, handler.function(*args, **kwargs))
         except BaseException as error:
             run.escaped(error)

@@ -16,6 +16,10 @@ from coord.client.transport.retry import Deadline
 
 RETRY_S: Final = 0.5
 _BUSY_REASONS: Final = ("BUSY", "DEADLINE", "DEADLINE_EXCEEDED", "OUTCOME_UNKNOWN", "UNREACHABLE")
+_RECOMMENDATION: Final = (
+    "this agent uses the default replay rules, which can miss a changed run. We recommend"
+    " Agent(strict=True); `agentnode check` lists what it would reject"
+)
 
 
 async def open_session(client: Client, connect_timeout_ms: int) -> None:
@@ -67,6 +71,12 @@ def warn_of_nondeterminism(registry: Registry | None) -> None:
     """Log the handlers that read the clock or a random source outside their steps."""
     for text in nondeterminism_warnings(registry) if registry is not None else ():
         _warn_once(text)
+
+
+def recommend_strict_rules(registry: Registry | None) -> None:
+    """Log the advice for an `Agent` on the default rules. A plain `Registry` has no such option."""
+    if any(one.declaration is not None and not one.strict for one in registry or ()):
+        get_logger("agentnode.worker").info(_RECOMMENDATION)
 
 
 @functools.lru_cache(1_000)

@@ -56,6 +56,7 @@ from agentnode.worker.startup import (
     RETRY_S,
     claim_stored_data,
     keeps_waiting,
+    recommend_strict_rules,
     warn_of_nondeterminism,
 )
 from agentnode.worker.subscribers import serve_subscribers
@@ -202,7 +203,9 @@ class Worker:
         Raises WorkerRefusedError if the cluster rejects the worker, and ClusterUnreachableError if
         no node responds within `connect_timeout_ms` at startup.
         """
-        warn_of_nondeterminism(getattr(self._runner, "registry", None))
+        registry = getattr(self._runner, "registry", None)
+        recommend_strict_rules(registry)
+        warn_of_nondeterminism(registry)
         with running_as(self._version):
             await self._run()
 

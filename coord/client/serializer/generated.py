@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import copy
 import json
-import logging
 import typing
 from collections import Counter
 from collections.abc import Callable, Set
@@ -16,10 +15,11 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from functools import cached_property, lru_cache, partial
+from functools import cached_property, partial
 from typing import Any, Final
 from uuid import UUID
 
+from coord.client.serializer.doubts import doubt
 from coord.client.serializer.plain import has_secret, is_record, parts_of, to_json
 
 EMPTY_FACTORIES: Final = (list, dict, set, frozenset, tuple)
@@ -74,10 +74,12 @@ class Factory:
             parts = {name: self._field(value, name).written(one) for name, one in parts_of(value)}
             parts = {name: one for name, one in parts.items() if one is not None}
             return [_BY_FIELD, parts] if parts else None
-        if not is_secret:
-            with suppress(Exception):  # without a JSON form it is not data, but a lock or a client
-                to_json(value)
-                _warn_of_unrecorded(self.key, type(value).__name__)
+        if not is_secret and _has_json_form(value):
+            doubt(
+                f"the default of {self.key} is generated again on every replay, because a"
+                f" {type(value).__name__} does not match the field's annotation: correct the"
+                " annotation, or send the value"
+            )
         return None
 
     def read(self, record: list[Any], generate: Callable[[], Any]) -> Any:
@@ -145,9 +147,10 @@ def _itself(value: Any) -> Any:
     return value
 
 
-@lru_cache(64)
-def _warn_of_unrecorded(field: str, kind: str) -> None:
-    logging.getLogger("coord").warning(
-        f"the default of {field} is generated again on every replay, because a {kind} does not"
-        " match the field's annotation: correct the annotation, or send the value"
-    )
+def _has_json_form(value: Any) -> bool:
+    """A value without one is not data, but a lock or a client."""
+    try:
+        to_json(value)
+    except Exception:  # a user's serializer may raise anything
+        return False
+    return True

@@ -11,7 +11,6 @@ from __future__ import annotations
 import functools
 import hashlib
 import json
-import logging
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
@@ -21,6 +20,7 @@ import pydantic
 import pydantic_core
 
 from coord.client.serializer.binary import BASE64, bytes_form
+from coord.client.serializer.doubts import doubt
 from coord.client.serializer.generated import Generated, generating
 from coord.client.serializer.plain import (
     SECRETS,
@@ -263,9 +263,8 @@ class ValueType:
         return _cached(annotation, "" if isinstance(annotation, type) else repr(annotation))
 
 
-@functools.lru_cache(64)
 def _warn_of_mask(kind: str) -> None:
-    logging.getLogger("coord").warning(
+    doubt(
         f"a secret in a value of type {kind} has no annotation, so it arrives as {_MASK}: annotate"
         " the parameter, result or field with the secret's type"
     )

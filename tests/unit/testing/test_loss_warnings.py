@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, Budget, Context, Rate, Result, Results, wait_for
 from agentnode.base.task_warnings import warn_once_per_process
-from coord.client.serializer import typed
+from coord.client.serializer import doubts
 from coord.workflow.problems import DefinitionWarning
 from tests.support.deploys import Deploys
 
@@ -24,7 +24,7 @@ async def app(cluster):
 @pytest.fixture(autouse=True)
 def nothing_logged_yet():
     warn_once_per_process.cache_clear()
-    typed._warn_of_mask.cache_clear()
+    doubts._log_once.cache_clear()
 
 
 @pytest.fixture
@@ -212,7 +212,7 @@ async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
 
 
 @both_ways
-async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, is_wrong):
+async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, warned, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -232,7 +232,7 @@ async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, is_wr
 
     cluster.work(agent)
     await (await parent.start()).result()
-    assert caplog.text.count("no map flattens them") == is_wrong
+    assert warned("no map flattens them") == is_wrong
     assert caplog.text.count("a failed item is null too") == is_wrong
 
 
