@@ -113,8 +113,10 @@ async def finish_undeclared_tasks(client: Client, connect: Connect, facts: Facts
 
 async def finish_readers_of_deleted_results(client: Client) -> None:
     async with working(client, app.payouts):
-        ended = await client.workflows.wait("pay_all", wait_ms=60_000)
-        assert (ended.state.name, "deleted with its queue" in ended.error) == ("FAILED", True)
+        for name in ("pay_all", "pay_later"):
+            ended = await client.workflows.wait(name, wait_ms=60_000)
+            assert ended.state.name == "FAILED"
+            assert "deleted with its queue" in ended.error
 
 
 @upgrades_from("0.5.0")
@@ -145,7 +147,7 @@ async def test_the_work_finishes(
         await finish_undeclared_tasks(client, connect, facts)
         async with working(client, app.edited):
             assert await resumed(client, facts["foreseen"]) == "brief"
-        assert Counter(paid) == {"page 2": 1, "good": 2, "model": 1}
         await finish_readers_of_deleted_results(client)
+        assert Counter(paid) == {"page 2": 1, "good": 2, "model": 1}
     if rolls_back:
         await check_rollback(request, release, tmp_path)
