@@ -24,6 +24,7 @@ from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
 from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
 from agentnode.handler.child_kinds import FAILURES, ChildKind, retained
+from agentnode.handler.results import parts_of
 from agentnode.replay import chat, signals
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, wait_of
@@ -34,7 +35,7 @@ from agentnode.replay.raised import RETRY_CHILD_LEVEL
 from agentnode.replay.run import Run
 from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
-from agentnode.replay.unreadable import read_or_park
+from agentnode.replay.unreadable import keep_fields, read_or_park
 from coord.client import (
     Client,
     CoordError,
@@ -103,7 +104,19 @@ class ChildCall(Generic[R]):
             raise failure
         assert self._result is not None
         read = partial(self.kind.read, self.ids[0], self._result)
-        return await read_or_park(self._run, self._on_loop, read)
+        value = await read_or_park(self._run, self._on_loop, read)
+        kind, run = self.kind.result_type, self._run
+        if kind is not None and not self._token.endswith(self._type_mark()):
+            for returns, data in parts_of(kind, self._result):
+                keeping = keep_fields(run, run.origin(), f"child {self.kind.name!r}", data, returns)
+                await keeping if self._on_loop is None else self._on_loop(keeping)
+        return value
+
+    def _type_mark(self) -> str:
+        """A token ends with this, which shows whether the result's type has changed since the child
+        was started. An unchanged type may ignore keys, as when a dict stands for a model."""
+        kind = self.kind.result_type
+        return "" if kind is None or kind.is_raw else kind.fingerprint[:6]
 
     async def settle(self, timeout_ms: int | None, *, keep_concurrency: bool = False) -> None:
         """Wait until the child has ended. Raises DeadlineError after `timeout_ms`."""
@@ -170,7 +183,8 @@ class ChildCall(Generic[R]):
 
     def _drawing_as(self, name: str) -> Call:
         def draw(arguments: object) -> Any:
-            return uuid.uuid4().hex
+            mark = self._type_mark()
+            return uuid.uuid4().hex[len(mark) :] + mark
 
         draw.__name__ = f"child {name}"
         try:

@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from agentnode.base.prerequisites import NOTHING, Prerequisites, limits_defined
 from agentnode.base.uploads import uploaded
-from agentnode.base.values import to_message
+from agentnode.base.values import ValueType, to_message
 from coord.client import (
     AppVersion,
     Client,
@@ -67,6 +67,9 @@ class ChildKind(Protocol[R_co]):
     def again(self) -> Callable[[], Any] | None:
         """Describes the call again, with the values that its arguments have by then."""
 
+    @property
+    def result_type(self) -> ValueType | None: ...
+
     def signal(self, child_id: str) -> str:
         """Return the name of the signal that the cluster sends when the child ends."""
 
@@ -98,6 +101,7 @@ class ChildTask(Generic[R]):
     aliases: tuple[str, ...] = ()
     version: str = ""
     again: Callable[[], Any] | None = None
+    result_type: ValueType | None = None
 
     def __post_init__(self) -> None:
         spec = self.spec
@@ -212,6 +216,7 @@ class ChildWorkflow(Generic[R]):
     pack: Pack = json_list
     retention_ms: int = 0
     again: Callable[[], Any] | None = None
+    result_type: ValueType | None = None
 
     def signal(self, child_id: str) -> str:
         return f"$workflow:{child_id}"

@@ -235,6 +235,15 @@ def unpacked(kind: ValueType, data: bytes) -> Any:
     )
 
 
+def parts_of(kind: ValueType, data: bytes) -> list[tuple[Any, bytes]]:
+    """Return the values that `unpacked` reads, each with its annotation."""
+    each = element_type(kind.annotation)
+    if each is None or not data.startswith(b'{"results"'):
+        return [(kind.annotation, data)]
+    found = json.loads(data)["results"]
+    return [(each.annotation, base64.b64decode(one)) for one in found if one is not None]
+
+
 def _as_list(results: object) -> object:
     if not isinstance(results, Results):
         return results

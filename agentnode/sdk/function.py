@@ -182,6 +182,7 @@ class TaskFunction(Generic[P, R]):
             self._options.get(HEDGE, 0),
             self._aliases,
             self._version,
+            result_type=self._signature.result_type,
         )
 
     def as_scheduled(self, *args: P.args, **kwargs: P.kwargs) -> Mapping[str, Any]:

@@ -214,6 +214,7 @@ class WorkflowFunction(Generic[P, R]):
             self._drawn[0].prerequisites,
             version=self.app_version,
             pack=functools.partial(packed, self.result_type),
+            result_type=self.result_type,
         )
 
     def as_scheduled(self, *args: Any, **kwargs: Any) -> Mapping[str, Any]:

@@ -117,6 +117,8 @@ class Account:
 class Run:
     """One run of a program."""
 
+    lambda_key = None
+
     def __init__(self, ctx, world, child=None):
         self._ctx, self._world, self._child_task = ctx, world, child
         world.latest_run = self
@@ -189,7 +191,7 @@ class Run:
             case "keywords":
                 call = ctx.step(self.work, number=argument)
             case "lambda":
-                call = ctx.step(lambda: self.work(path))
+                call = ctx.step(lambda: self.work(path), key=self.lambda_key)
             case "method":
                 call = ctx.step(Account(self, argument).balance)
             case _:
@@ -330,6 +332,13 @@ class Run:
                 task.cancel()
             if joins:
                 await asyncio.gather(*tasks, return_exceptions=True)
+
+
+class StrictRun(Run):
+    """The same under the strict rules, to which the interpreter's own state is a library's."""
+
+    __module__ = "contextlib"
+    lambda_key = "lambda"
 
 
 def _pass_on(error):

@@ -1,6 +1,6 @@
 """Runs generated handlers on a cluster in memory, interrupts them, and checks the law of replay.
 
-python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for each seed
+python -m tests.support.replay_trials FIRST:LAST [--strict]    one interrupted trial for each seed
 """
 
 import asyncio
@@ -15,10 +15,10 @@ from collections import Counter
 import structlog
 
 from agentnode import Agent, Context, Retry
-from coord.client import Budget, TaskFailedError
+from coord.client import Budget, DeadlineError, TaskFailedError
 from coord.testing import LocalCluster
 from tests.support.board_programs import applied_updates, with_board, write_meanwhile
-from tests.support.handler_programs import LIMIT, SIGNALS, Run, World, draw
+from tests.support.handler_programs import LIMIT, SIGNALS, Run, StrictRun, World, draw
 from tests.support.message_programs import Correspondent, with_messages
 
 INTERRUPTIONS = ("crash", "drain", "retry")
@@ -60,7 +60,7 @@ class Trial:
 
     async def handle(self, ctx):
         self._compare()
-        run = Run(ctx, self.world, self._bench.child)
+        run = (StrictRun if self._bench.strict else Run)(ctx, self.world, self._bench.child)
         self.runs.append(run)
         self._check = True
         try:
@@ -115,6 +115,8 @@ class Trial:
         world, problems = self.world, self._problems
         if "ReplayError" in ending or "Permanent" in ending or "StepRunning" in ending:
             problems.append(f"the task died: {ending}")
+        if ending.startswith("unfinished"):
+            problems.insert(0, f"the task is {ending}")
         if self._check and len(self.runs[-1].seen) < len(self._expected):
             problems.append(
                 f"the last run saw only\n  {self.runs[-1].seen}\nof\n  {self._expected}"
@@ -151,9 +153,9 @@ def _chain(error):
 class Bench:
     """A cluster that runs one trial after the other."""
 
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self._agent = agent = Agent()
+    def __init__(self, cluster, *, strict=False):
+        self.cluster, self.strict = cluster, strict
+        self._agent = agent = Agent(strict=strict)
         self._leaving = []
         self._trials = 0
 
@@ -210,6 +212,10 @@ class Bench:
             ending = await handle.result(timeout_ms=600_000)
         except TaskFailedError as error:
             ending = str(error)
+        except DeadlineError:
+            task = await self.cluster.client.tasks.get(handle.task_id)
+            ending = f"unfinished: {task.parked or task.state}"
+            await self.cluster.client.tasks.cancel(handle.task_id)
         finally:
             for one in helpers:
                 one.cancel()
@@ -249,16 +255,16 @@ class Bench:
 
 
 @contextlib.asynccontextmanager
-async def bench():
+async def bench(*, strict=False):
     async with LocalCluster() as cluster:
         await cluster.client.limits.set(LIMIT, budget=Budget(10**12))
-        yield Bench(cluster)
+        yield Bench(cluster, strict=strict)
 
 
-async def _main(seeds):
+async def _main(seeds, strict):
     failed = 0
     for first in seeds[::50]:
-        async with bench() as one:
+        async with bench(strict=strict) as one:
             for seed in range(first, min(first + 50, seeds.stop)):
                 try:
                     await one.interrupt_messages_at_random(seed)
@@ -278,4 +284,5 @@ if __name__ == "__main__":
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
     gc.freeze()
     gc.set_threshold(50_000)
-    sys.exit(bool(asyncio.run(_main(range(*map(int, sys.argv[1].split(":")))))))
+    chosen = range(*map(int, sys.argv[1].split(":")))
+    sys.exit(bool(asyncio.run(_main(chosen, "--strict" in sys.argv))))

@@ -17,7 +17,7 @@ from agentnode.replay.scope import current_step
 
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
-_GATE: Final = "agentnode.handler.context"  # a thread blocks there for every durable call
+_GATE: Final = "TaskContext._on_loop"  # a thread blocks there for every durable call
 
 
 class Activity(IntEnum):
@@ -84,7 +84,7 @@ class NumberedBranches(Branches):
             is_new = thread not in older and not named.get(thread, "").startswith("task-")
             if not (is_own or is_new or _POOL in modules):
                 continue
-            if _GATE in modules and modules[0].startswith(_IDLE):
+            if any(one.f_code.co_qualname == _GATE for one in frames):
                 queue = _job_in(top)[1]
                 if is_own and queue is not None and not queue.empty():
                     yield Activity.ACQUIRING

@@ -18,7 +18,15 @@ from agentnode.replay.calls import Call
 from agentnode.replay.functions import inner_function, parameter_name
 from agentnode.replay.identities import has_fields
 from agentnode.replay.slots import Slot
-from agentnode.replay.strict.data import CAPTURED, FUNCTION, OWNER, Data, Reader, UnusableError
+from agentnode.replay.strict.data import (
+    ATTRIBUTE,
+    CAPTURED,
+    FUNCTION,
+    OWNER,
+    Data,
+    Reader,
+    UnusableError,
+)
 
 Report = Callable[[Call, Slot, str], Sequence[JournalWrite]]
 """Called with the name of what a call has changed. It returns items to write, or raises."""
@@ -77,7 +85,9 @@ class Watch:
 def described(call: Call, name: str) -> str:
     """Return how messages refer to one of the values of a call."""
     if name == OWNER:
-        return "an attribute of its object"
+        return "its object"
+    if name.startswith(ATTRIBUTE):
+        return f"the attribute {name.removeprefix(ATTRIBUTE)!r} of its object"
     if name.startswith(CAPTURED):
         return f"the captured variable {name.removeprefix(CAPTURED)!r}"
     return "its function" if name == FUNCTION else f"its argument {parameter_name(call, name)!r}"
@@ -85,9 +95,10 @@ def described(call: Call, name: str) -> str:
 
 def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
     """Return the mutable objects in the data of a call."""
-    closure = getattr(inner_function(call.function), "__closure__", None) or ()
+    function = inner_function(call.function)
+    closure = getattr(function, "__closure__", None) or ()
     found: dict[int, object] = {id(cell): cell for cell in closure}
-    todo = list(data.values.values())
+    todo = [*data.values.values(), getattr(function, "__self__", function)]
     while todo:
         value = todo.pop()
         if type(value) in (str, int, float) or id(value) in found or isinstance(value, type):

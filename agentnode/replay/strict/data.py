@@ -41,6 +41,7 @@ from coord.client.serializer.plain import SECRETS
 
 CAPTURED: Final = "captured "  # begins the name of a captured variable
 OWNER: Final = "bound object"
+ATTRIBUTE: Final = "attribute "  # begins the name of an attribute of the application's bound object
 FUNCTION: Final = "#0"  # the name of an effect's function
 
 _OWN_PACKAGES: Final = ("agentnode", "coord")
@@ -128,14 +129,20 @@ class Reader:
             if "<" in function.__qualname__:
                 found.update(self._captured(function))
         elif type(function) is MethodType:
-            found[OWNER] = function.__self__
+            found.update(self._bound(function.__self__))
         elif type(function) is BuiltinMethodType:
             # As with any library object, the state behind `log.append` is outside the run.
             if not isinstance(function.__self__, (*_CONTAINERS, ModuleType)):
                 found[OWNER] = function.__self__
         elif function is not None and not self.is_library(type(function)):
-            found[OWNER] = function
+            found.update(self._bound(function))
         return found
+
+    def _bound(self, owner: Any) -> dict[str, Any]:
+        if isinstance(owner, (type, *_BY_TEXT, *_CONTAINERS)) or self.is_library(type(owner)):
+            return {OWNER: owner}
+        attributes = sorted(self._attributes(owner).items())
+        return {OWNER: type(owner).__name__} | {ATTRIBUTE + name: one for name, one in attributes}
 
     def _captured(self, function: FunctionType) -> dict[str, Any]:
         if is_library(str(function.__globals__.get("__name__")), self._application):
@@ -237,14 +244,17 @@ class Reader:
         finally:
             self._is_complete = is_complete
 
-    def _of_attributes(self, value: Any) -> Any:
+    def _attributes(self, value: Any) -> dict[str, Any]:
         if isinstance(value, pydantic.BaseModel) and self._check_generated is not None:
             for name in type(value).model_fields.keys() - value.model_fields_set:
                 self._check_generated(value, name)
+        return _attributes_of(value)
+
+    def _of_attributes(self, value: Any) -> Any:
         # None stands for a client too, so one that is created on first use changes nothing.
-        texts = ((name, self._text(one)) for name, one in attributes_of(value).items())
+        texts = ((name, self._text(one)) for name, one in self._attributes(value).items())
         listed = sorted(f"{name}={text}" for name, text in texts if text != "null")
-        return {"object": hashlib.sha256("\0".join(listed).encode()).hexdigest()}
+        return {type(value).__name__: hashlib.sha256("\0".join(listed).encode()).hexdigest()}
 
     def _of_library_object(self, value: Any) -> Any:
         """A library's record, such as a chat message, is data unless it holds a client."""
@@ -254,7 +264,7 @@ class Reader:
             found = self._of_attributes(value)
             if not self._has_gap:
                 self._has_gap = had_gap
-                return [kind.__name__, found]
+                return found
         elif isinstance(value, Iterator) and not isinstance(value, io.IOBase):
             if kind.__module__ in ("builtins", "itertools"):
                 raise UnusableError("an iterator, which reading would use up: pass a list")
@@ -271,7 +281,7 @@ class Reader:
         return None
 
 
-def attributes_of(value: Any) -> dict[str, Any]:
+def _attributes_of(value: Any) -> dict[str, Any]:
     """Return the attributes that an object stores, without running any of its code."""
     if isinstance(value, pydantic.BaseModel):
         return {**vars(value), **(value.model_extra or {}), **(value.__pydantic_private__ or {})}

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from types import FunctionType
 from typing import Any, Final, NoReturn
 
 from agentnode.base.held import HeldTask
@@ -142,7 +143,8 @@ class StrictRun(Run):
         data = call.data
         if data is None or not is_of_application(call):
             return None
-        if not data.is_mutable and not getattr(inner_function(call.function), "__closure__", None):
+        function = inner_function(call.function)
+        if not data.is_mutable and type(function) is FunctionType and not function.__closure__:
             return None
         is_alone = self.branches.is_sequential and self._visits[slot].judge is None
         return Watch(call, self._identities.application, self._changed, is_alone=is_alone)

@@ -1,0 +1,3 @@
+from tests.support.strict import app
+
+__all__ = ["app"]

@@ -1,0 +1,273 @@
+"""A failure that the handler has answered is final. A retry repeats the others."""
+
+import asyncio
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from agentnode import SideEffectNotDoneError, TaskFailedError
+from tests.support.strict import act, charge, slowly, world
+
+
+async def checkout(ctx):
+    await ctx.once(act, "charged", key="charge")
+    try:
+        await ctx.step(act, "shipped")
+    except ConnectionError:
+        await ctx.once(act, "refunded", key="refund")
+        raise
+
+
+def blocking_checkout(ctx):
+    ctx.once(act, "charged", key="charge")
+    try:
+        ctx.step(act, "shipped")
+    except ConnectionError:
+        ctx.once(act, "refunded", key="refund")
+        raise
+
+
+@pytest.mark.parametrize("handler", [checkout, blocking_checkout])
+async def test_a_refunded_order_is_never_shipped(app, handler):
+    world.outages["shipped"] = 1
+    await app.deploy(handler)
+    assert (await app.get()).attempt == 1
+    for _ in range(2):
+        error = await app.error()
+        assert error.startswith("ConnectionError: shipped is down")
+        assert "ctx.retrying" in error
+        assert f"coord task retry {app.task.task_id} --from" in error
+        await app.retry()
+    assert world.ledger == ["charged", "refunded"]
+
+
+async def test_an_operator_can_retry_from_a_final_failure(app):
+    world.outages["shipped"] = 1
+    await app.deploy(checkout)
+    _charge, failure, *_ = await app.cluster.client.journal.read(app.task.task_id)
+    await app.retry(from_entry=failure.number)
+    await app.result()
+    assert world.ledger == ["charged", "refunded", "shipped"]
+
+
+async def test_a_retry_does_not_pay_after_the_fallback_has_paid(app):
+    async def pay(ctx):
+        try:
+            await ctx.step(act, "first")
+        except ConnectionError:
+            await ctx.once(act, "second", key="fallback")
+            await ctx.step(act, "mail")
+
+    world.outages.update(first=1, mail=1)
+    await app.deploy(pay)
+    await app.result()
+    assert world.ledger == ["second", "mail"]
+
+
+async def test_a_failed_compensation_is_repeated_without_the_step(app):
+    async def undo(ctx):
+        try:
+            await ctx.step(act, "ship")
+        finally:
+            await ctx.step(act, "close")
+
+    world.outages.update(ship=1, close=1)
+    await app.deploy(undo)
+    assert "ship is down" in await app.error()
+    assert world.ledger == ["close"]
+
+
+async def test_a_fallback_after_collected_exceptions_answers_them(app):
+    async def collect(ctx):
+        found = await asyncio.gather(*[ctx.step(act, one) for one in "ab"], return_exceptions=True)
+        if any(isinstance(one, Exception) for one in found):
+            await ctx.step(act, "fallback")
+        await ctx.step(act, "end")
+
+    world.outages.update(a=1, end=1)
+    await app.deploy(collect)
+    await app.result()
+    assert world.ledger == ["b", "fallback", "end"]
+
+
+async def test_a_running_branch_gives_no_answer(app):
+    async def two_steps(ctx):
+        await ctx.step(slowly, "b1", 2)
+        await ctx.step(slowly, "b2", 2)
+
+    async def both(ctx):
+        background = asyncio.create_task(ctx.step(slowly, "a", 1))
+        await asyncio.gather(two_steps(ctx))
+        await ctx.step(act, "root")
+        await background
+
+    world.outages["a"] = 1
+    await app.deploy(both)
+    await app.result()
+    assert world.ledger == ["b1", "b2", "root", "a"]
+
+
+async def test_the_cleanup_of_a_cancelled_sibling_is_an_answer(app):
+    async def reserve(ctx):
+        try:
+            await ctx.step(slowly, "confirm", 30)
+        except asyncio.CancelledError:
+            await ctx.once(act, "release", key="release")
+            raise
+
+    async def both(ctx):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ctx.step(slowly, "pay", 1))
+            group.create_task(reserve(ctx))
+
+    world.outages["pay"] = 1
+    await app.deploy(both)
+    assert "is final" in await app.error()
+    assert world.ledger == ["release"]
+
+
+@pytest.mark.parametrize("permits", [1, 2])
+async def test_repeated_calls_do_not_deadlock_on_their_semaphore(app, permits):
+    async def fan_out(ctx):
+        gate, order = asyncio.Semaphore(permits), []
+
+        async def one(name):
+            async with gate:
+                await ctx.step(slowly, name, 1)
+                order.append(await ctx.step(act, f"{name} saved"))
+
+        for error in await asyncio.gather(*map(one, "abcde"), return_exceptions=True):
+            if error is not None:
+                raise error
+        await ctx.step(act, "report", order)
+        await ctx.wait("go")
+
+    world.outages.update(a=1, b=2)
+    await app.deploy(fan_out)
+    await app.signal()
+    await app.result()
+    assert sorted(world.ledger[:-1]) == [f"{n}{end}" for n in "abcde" for end in ("", " saved")]
+
+
+async def test_repeated_calls_do_not_deadlock_on_their_thread_pool(app):
+    def fan_out(ctx):
+        with ThreadPoolExecutor(1) as pool:
+            jobs = [pool.submit(lambda name: ctx.step(act, name), name) for name in "abc"]
+        found = [one.result() for one in jobs]
+        ctx.wait("go")
+        return found
+
+    world.outages["a"] = 1
+    await app.deploy(fan_out)
+    await app.signal()
+    assert await app.result() == ["a", "b", "c"]
+    assert world.ledger == ["b", "c", "a"]
+
+
+async def test_a_retry_reaches_every_failed_child(app):
+    async def parent(ctx):
+        handles, errors = [await ctx.start(app.child, name) for name in "abc"], []
+        for handle in handles:
+            try:
+                await handle.result()
+            except TaskFailedError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
+    world.outages.update(a=1, c=1)
+    await app.deploy(parent)
+    assert "a is down" in await app.error()
+    await app.retry()
+    await app.result()
+    assert sorted(world.ledger) == ["a", "b", "c"]
+
+
+async def test_a_retry_leaves_a_compensated_child_failed(app):
+    async def parent(ctx):
+        try:
+            await ctx.call(app.child, "ship")
+        except TaskFailedError:
+            await ctx.once(act, "refund", key="refund")
+            raise
+
+    world.outages["ship"] = 1
+    await app.deploy(parent)
+    await app.retry()
+    assert "is final" in await app.error()
+    assert world.ledger == ["refund"]
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_loop_of_retries_keeps_the_idempotency_key(app, is_nested):
+    async def pay(ctx):
+        async def outer():
+            return await ctx.step(charge)
+
+        for _ in range(2):
+            for _ in range(3):
+                with contextlib.suppress(TimeoutError):
+                    await ctx.step(outer if is_nested else charge)
+                    break
+                await ctx.sleep(5_000)
+
+    world.outages["charge"] = 2
+    await app.deploy(pay)
+    await app.result()
+    assert [world.keys.count(key) for key in dict.fromkeys(world.keys)] == [3, 1]
+
+
+async def test_an_unknown_outcome_is_not_repeated_under_another_key(app):
+    async def refund():
+        act("refund")
+        await asyncio.sleep(5)
+
+    async def tool_loop(ctx):
+        for call in "call-1", "call-2":
+            with contextlib.suppress(Exception):
+                return await ctx.once(refund, key=call)
+
+    await app.deploy(tool_loop, seconds=2)
+    await app.crash()
+    assert "as effect 'call-1', whose outcome is unknown" in await app.parked()
+    assert world.ledger == ["refund"]
+    await app.resolve(keep=True)
+    await app.result()
+    assert world.ledger == ["refund", "refund"]
+
+
+async def test_a_fix_may_change_an_effect_that_did_not_happen(app):
+    def pay(account):
+        if account == "closed":
+            raise SideEffectNotDoneError(account)
+        act("pay", account)
+
+    async def payout(ctx, account):
+        await ctx.once(pay, account, key="pay")
+        await ctx.wait("go")
+
+    await app.deploy(payout, "closed")
+    await app.deploy(payout, "open")
+    await app.retry()
+    await app.signal()
+    await app.result()
+    assert world.ledger == ["pay open"]
+
+
+async def test_removing_an_except_block_does_not_revive_its_failure(app):
+    async def ship(ctx, handles):
+        try:
+            await ctx.step(act, "ship")
+        except ConnectionError:
+            if not handles:
+                raise
+            await ctx.once(act, "refund", key="refund")
+        await ctx.wait("go")
+
+    world.outages["ship"] = 1
+    await app.deploy(ship, True)
+    await app.deploy(ship, False)
+    await app.signal()
+    assert "the run had continued to effect 'refund'" in await app.parked()
+    assert world.ledger == ["refund"]
