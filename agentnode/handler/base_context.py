@@ -50,7 +50,8 @@ class BaseContext:
         self._held = held
         self._services = services
         self._process = os.getpid()
-        self._attempt = claim.attempt
+        self._attempt, self._fencing_token = claim.attempt, claim.fencing_token
+        self._handover = claim.handover
         self._run = run or DefaultRun(held, services)
         knows_its_step.set(True)
         self._children = Children(claim.workflow, self._run.doubt)
@@ -60,8 +61,6 @@ class BaseContext:
         self.max_attempts: int = claim.max_attempts
         # Its place among the tasks that have begun together with it, if it was submitted so.
         self.gang: Gang | None = claim.gang
-        # Pass it to outside systems that can refuse an older holder: it only ever grows.
-        self.fencing_token: int = claim.fencing_token
 
     def _read(self, attribute: str, value: _T, usual: object = None) -> _T:
         """Return a value that is specific to this run, unless it is the `usual` one."""
@@ -102,10 +101,25 @@ class BaseContext:
     def attempt(self, value: int) -> None:
         self._attempt = value
 
-    @cached_property
+    @property
+    def fencing_token(self) -> int:
+        """Increases with every claim. Pass it to outside systems that reject an older holder."""
+        self._run.uses_claim("ctx.fencing_token")
+        return self._fencing_token
+
+    @fencing_token.setter
+    def fencing_token(self, value: int) -> None:
+        self._fencing_token = value
+
+    @property
     def handover(self) -> Handover | None:
         """Who had the task before, why that ended, and what it left; None in the first attempt."""
-        return self._read("handover", self._held.claim.handover)
+        self._run.uses_claim("ctx.handover")
+        return self._read("handover", self._handover)
+
+    @handover.setter
+    def handover(self, value: Handover | None) -> None:
+        self._handover = value
 
     @cached_property
     def logger(self) -> Any:
@@ -126,7 +140,7 @@ class BaseContext:
     def fence(self) -> Fence:
         """Pass this as `fence=` to a key-value write, which then fails with StaleFencingTokenError
         once this attempt has lost its task."""
-        return Fence.task(self.task_id, self.fencing_token)
+        return Fence.task(self.task_id, self._fencing_token)
 
     @property
     def idempotency_key(self) -> str:

@@ -588,6 +588,9 @@ class Run(ABC):
     def save_checkpoint(self, data: bytes) -> None:
         """Save a checkpoint."""
 
+    def uses_claim(self, what: str) -> None:  # noqa: B027
+        """Note that the caller uses something that differs from one claim to the next."""
+
     # ---- the rules: one call, in the order in which it needs them
 
     @abstractmethod

@@ -37,6 +37,7 @@ import pydantic
 from agentnode.base.outcome import text_of
 from agentnode.replay.failures import type_name
 from agentnode.replay.marks import SCALARS
+from coord.client import Fence
 from coord.client.serializer.plain import SECRETS
 
 CAPTURED: Final = "captured "  # begins the name of a captured variable
@@ -208,7 +209,7 @@ class Reader:
             return [str(value)]
         if isinstance(value, bytes | bytearray | memoryview):
             return [hashlib.sha256(value).hexdigest()]
-        if isinstance(value, SECRETS):
+        if isinstance(value, SECRETS) or (type(value) is Fence and value.task_id):
             return None
         if id(value) not in self._texts:
             self._texts[id(value)] = value, "cycle"

@@ -192,8 +192,9 @@ class Past:
             if note.get("source") == source:  # the decision says nothing about later edits
                 names = note.get("names", {}).items()
                 notes.kept_names.update({new: (old, decision.number) for new, old in names})
-        elif starts := [*note["drop"], *note["passes"], *note.get("from", ())]:
-            notes.reruns.append(range(min(starts), decision.number))
+        elif note.get("drop") != [] or "from" in note:
+            starts = [*note.get("drop", ()), *note["passes"], *note.get("from", ())]
+            notes.reruns.append(range(min(starts, default=decision.number), decision.number))
             notes.kept_names.clear()
 
     def _add_outcomes(self) -> None:

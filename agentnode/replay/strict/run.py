@@ -29,7 +29,7 @@ from agentnode.base.services import ContextServices
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError, TaskSuspended
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind, name_of
+from agentnode.replay.calls import Call, Kind
 from agentnode.replay.functions import inner_function, is_of_application
 from agentnode.replay.history import Aside, History, failure_id
 from agentnode.replay.marks import Hints, Marks, hints_text, scope_in, scope_mark
@@ -54,11 +54,12 @@ STRICT_LEVEL: Final = 11
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
 _UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
 _SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib")
-_CHECKPOINT: Final = (
-    "the handler uses a checkpoint outside a step, and also has durable calls or durable output. A"
-    " replay would take another path than the run did. Use the checkpoint inside a step, or start"
-    " each round with ctx.restart"
+_VARIES: Final = (
+    "the handler uses {what} outside a step, and also has durable calls or durable output. That"
+    " differs in a replay, which could take another path than the run did. Use it inside a step"
 )
+_CHECKPOINT: Final = "a checkpoint"
+_OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (
     "The failure of {call} is final, because the handler made another durable call after it, so a"
     " retry would only replay it. To try the step again before the handler sees a failure, put it"
@@ -86,7 +87,8 @@ class StrictRun(Run):
         self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
         self._cancellations: dict[Slot, dict[str, Any]] = {}
         self._stalled: Record | None = None
-        self._has_calls = self._uses_checkpoint = self._has_result = False
+        self._has_calls = self._has_result = False
+        self._varies = ""  # why the handler may make no durable call
         self.gate = Gate(self, Past((), self.history, None, source), self._lock)
 
     @cached_property
@@ -115,18 +117,19 @@ class StrictRun(Run):
         self.reject(text)
 
     def read_checkpoint(self) -> bytes:
-        self._use_checkpoint()
+        self.uses_claim(_CHECKPOINT)
         return self.held.claim.checkpoint
 
     def save_checkpoint(self, data: bytes) -> None:
-        self._use_checkpoint()
+        self.uses_claim(_CHECKPOINT)
         self.held.report(checkpoint=data)
 
-    def _use_checkpoint(self) -> None:
-        if not self.is_in_step():
-            self._uses_checkpoint = True
+    def uses_claim(self, what: str) -> None:
+        if not self.is_in_step() and (self.is_in_handler or what == _CHECKPOINT):
+            remedy = ", or start each round with ctx.restart" * (what == _CHECKPOINT)
+            self._varies = _VARIES.format(what=what) + remedy
             if self._has_calls or self.output is not None:
-                self.reject(_CHECKPOINT)
+                self.reject(self._varies)
 
     def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
         if call.returns is Any and type(value) not in _UNCHANGED and is_of_application(call):
@@ -204,9 +207,10 @@ class StrictRun(Run):
         key: str | None,
         inside: str,
     ) -> Call:
-        if key is None and name_of(function) == "<lambda>":
-            self._refuse_lambda(function)
-        return self._identities.step(function, args, kwargs, key, inside)
+        call = self._identities.step(function, args, kwargs, key, inside)
+        if key is None and call.identity.startswith("<lambda>"):
+            self._refuse_lambda(call.function)
+        return call
 
     def _refuse_lambda(self, function: Any) -> NoReturn:
         """Nothing has run under a wrong identity yet, so the run can wait for corrected code."""
@@ -241,8 +245,8 @@ class StrictRun(Run):
             raise self._left_behind()
 
     def _count(self, call: Call, origin: Origin) -> Slot:
-        if self._uses_checkpoint:
-            self.reject(_CHECKPOINT, origin.site)
+        if self._varies:
+            self.reject(self._varies, origin.site)
         self._has_calls = True
         branches = self.branches
         caller, inside = origin.thread or branches.calling(), origin.inside
@@ -488,7 +492,19 @@ class StrictRun(Run):
             if at < len(order) and not timers[order[at]].expired():
                 timers[order[at]].reschedule(asyncio.get_running_loop().time())
 
+    async def _outlast_steps(self) -> None:
+        """`gather` leaves its other steps running when one fails. Wait until their outcomes are
+        recorded, or the next attempt would run them again, possibly at the same time."""
+        waited_s = 0.0
+        while self._visits and self.held.cancel_reason is None and waited_s < _OUTLAST_S:
+            await asyncio.sleep(pause_s := min(max(waited_s / 4, 0.001), 1))
+            waited_s += pause_s
+        for visit in [*self._visits.values()]:
+            if visit.task is not None:
+                visit.task.cancel()
+
     async def _after_failure(self, outcome: Outcome) -> Outcome:
+        await self._outlast_steps()
         if not self._answers or self._escaped is None:
             return outcome
         if self.held.cancel_reason is not None:  # as after a crash, every failure replays
@@ -570,14 +586,14 @@ class StrictRun(Run):
             self._check_failure(outcome)
 
     def _check_failure(self, outcome: Failed) -> None:
-        """An exception may leave other branches behind, and one that is not recorded may pass. But
-        the task must not die on a path that the run did not take."""
+        """An exception that is not recorded may pass. But the task must not die on a path that the
+        run did not take."""
         claim, judge = self.held.claim, self.gate.judge_of("")
         unreached = [] if judge is None else list(judge.unreached())
         is_last = claim.attempt - claim.lost_leases >= claim.max_attempts or not outcome.retryable
         is_recorded = self._escaped is not None and bool(self.raised.keys_in(self._escaped))
         for record in unreached:
-            if (record.is_answer and is_recorded) or (is_last and not record.branch):
+            if (record.is_answer and is_recorded) or is_last:
                 assert isinstance(record, Stored)
                 raised = outcome.error.partition("\n")[0][:300]
                 reason = f"the handler raises {raised}, but the run had continued to {record}"

@@ -1,4 +1,4 @@
-"""`ctx.retrying` tries a step again before the handler sees its failure, under both sets of rules."""
+"""`ctx.retrying` tries a step again before the handler sees its failure, under either rules."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor

@@ -205,8 +205,8 @@ async def test_a_retry_after_a_new_setting_does_not_repeat_a_child(app):
 
 
 async def test_a_setting_does_not_give_a_lost_charge_a_new_key(app):
-    async def pay(ctx, timeout):
-        return await ctx.step(charge, timeout)
+    async def pay(ctx, patience):
+        return await ctx.step(charge, patience)
 
     world.outages["charge"] = 3
     await app.deploy(pay, 5)
@@ -415,7 +415,7 @@ async def test_a_busy_branch_does_not_keep_a_changed_run_from_parking(app, monke
     async def with_heartbeat(ctx, prompt):
         async def beat():
             while True:
-                await asyncio.sleep(5)
+                await slowly("beat", 5)
 
         beating = asyncio.create_task(beat())
         try:
@@ -429,4 +429,16 @@ async def test_a_busy_branch_does_not_keep_a_changed_run_from_parking(app, monke
     await app.signal()
     await app.cluster.advance(minutes=4)
     assert "step 'write'" in await app.parked()
-    assert world.ledger == ["write old", "b"]
+    assert [one for one in world.ledger if one != "beat"] == ["write old", "b"]
+
+
+async def test_a_changed_run_parks_instead_of_dying_before_its_records(app):
+    async def pay(ctx, limit):
+        if limit < 700:
+            raise ValueError("too much")
+        await asyncio.gather(ctx.once(act, "paid", key="card"), ctx.wait("go"))
+
+    await app.deploy(pay, 1_000)
+    await app.deploy(pay, 500)
+    await app.signal()
+    assert "raises ValueError: too much, but the run had continued" in await app.parked()

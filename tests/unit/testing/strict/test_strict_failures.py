@@ -46,7 +46,7 @@ async def test_an_operator_can_retry_from_a_final_failure(app):
     world.outages["shipped"] = 1
     await app.deploy(checkout)
     _charge, failure, *_ = await app.cluster.client.journal.read(app.task.task_id)
-    await app.retry(from_entry=failure.number)
+    await app.retry(from_entry=await app.tasks.preview_retry(app.task.task_id, failure.number))
     await app.result()
     assert world.ledger == ["charged", "refunded", "shipped"]
 
@@ -226,7 +226,8 @@ async def test_an_unknown_outcome_is_not_repeated_under_another_key(app):
     async def tool_loop(ctx):
         for call in "call-1", "call-2":
             with contextlib.suppress(Exception):
-                return await ctx.once(refund, key=call)
+                await ctx.once(refund, key=call)
+                break
 
     await app.deploy(tool_loop, seconds=2)
     await app.crash()
@@ -271,3 +272,25 @@ async def test_removing_an_except_block_does_not_revive_its_failure(app):
     await app.signal()
     assert "the run had continued to effect 'refund'" in await app.parked()
     assert world.ledger == ["refund"]
+
+
+@pytest.mark.parametrize(("seconds", "ledger"), [(8, ["slow", "a"]), (400, ["a", "slow"])])
+async def test_a_failed_attempt_waits_for_its_running_steps_or_cancels_them(app, seconds, ledger):
+    async def both(ctx):
+        await asyncio.gather(ctx.step(act, "a"), ctx.step(slowly, "slow", seconds))
+
+    world.outages["a"] = 1
+    await app.deploy(both, seconds=2 * seconds)
+    await app.result()
+    assert world.ledger == ledger
+
+
+async def test_a_retry_from_a_step_may_change_a_later_one_that_read_its_key(app):
+    async def pay(ctx):
+        await ctx.step(charge, await ctx.step(act, "quote", "v1"))
+
+    world.outages["charge"] = 3
+    await app.deploy(pay)
+    await app.retry(from_entry=await app.tasks.preview_retry(app.task.task_id, 1))
+    await app.result()
+    assert world.ledger == ["quote v1", "charge", "quote v1"]

@@ -98,6 +98,8 @@ MISTAKES = [
     (before_a_timeout, "changed its argument 'items'"),
     *[(with_sibling(how), "changed its argument 'items'") for how in ("", "thread", "task")],
     (attempt, "reads ctx.attempt outside a step"),
+    (lambda ctx: ctx.step(act, "a", ctx.fencing_token), "ctx.fencing_token outside a step"),
+    (lambda ctx: ctx.handover or ctx.step(act, "a"), "ctx.handover outside a step"),
     (lambda ctx: ctx.step(Decimal, "1.50"), "a value of type Decimal in it would not come back"),
     (lambda ctx: ctx.once(dict, [(1, 2)], key="k"), "a key of type int"),
     (lambda ctx: ctx.step(object), "object"),
@@ -171,6 +173,7 @@ async def test_what_a_replay_can_repeat_is_no_mistake(app):
         found, _ = await asyncio.gather(ctx.step(read, items), sibling())
         await ctx.step(act, "order", Order(id=await ctx.uuid()), ctx)
         await ctx.once(world.ledger.append, "b", key="b")
+        await ctx.step(bool, ctx.fence)
         await ctx.wait("go")
         return found
 
