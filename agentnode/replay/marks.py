@@ -11,6 +11,7 @@ from __future__ import annotations
 import binascii
 import functools
 import hashlib
+import re
 import zlib
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -28,6 +29,8 @@ ATOMIC: Final = "a"  # see `agentnode.handler.atomic`
 UNNAMED: Final = "u"  # the handler's code did not name the function, so its absence proves nothing
 AFTER_SAVE: Final = "s"  # the call follows the line that saved its checkpoint
 IN_LOOP: Final = "l"  # set together with AFTER_SAVE
+PROGRAM_STAMP: Final = "~"  # precedes `Program.stamp`, wherever `code` is set
+LAMBDA_STAMP: Final = "^"  # precedes `Code.stamp`
 
 
 class Hints(NamedTuple):
@@ -68,6 +71,19 @@ class Marks(NamedTuple):
 
     def __str__(self) -> str:
         return SEPARATOR.join(("", *self)).rstrip(SEPARATOR)
+
+    @property
+    def program_stamp(self) -> str:
+        return _stamp_after(PROGRAM_STAMP, self.flags)
+
+    @property
+    def lambda_stamp(self) -> str:
+        return _stamp_after(LAMBDA_STAMP, self.flags)
+
+
+@functools.lru_cache(256)
+def _stamp_after(flag: str, flags: str) -> str:
+    return re.split("[^0-9A-F]", flags.partition(flag)[2])[0]
 
 
 @functools.lru_cache(64)

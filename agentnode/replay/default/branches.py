@@ -54,14 +54,16 @@ class HintedBranches(Branches):
         order = self._orders[counted] = self._orders.get(counted, 0) + 1
         return Origin(site, scope, inside, callers, hint, cleanup, order)
 
-    def is_another(self, recorded: Hints, branch: str) -> bool:
-        """Return whether recorded hints belong to a branch of this run other than `branch`."""
+    def is_another(self, recorded: Hints, branch: str, is_recompiled: bool) -> bool:
+        """Return whether recorded hints belong to a branch of this run other than `branch`. If they
+        are from another version of Python, their site says nothing."""
         if recorded.branch == branch:
             return False
         # The objects of a branch may have changed since, so its plain arguments count too.
         stable, code = stable_part(recorded.branch), outermost_code(recorded.site)
         hint = recorded.branch if stable == stable_part(branch) else stable
-        return recorded.branch == THREAD or (hint, code) in self._seen
+        is_seen = not hint or hint in self._parents if is_recompiled else (hint, code) in self._seen
+        return recorded.branch == THREAD or is_seen
 
     def is_unrelated(self, recorded: str, branch: str) -> bool:
         """Return whether a recorded hint is that of a branch of this run which is neither `branch`

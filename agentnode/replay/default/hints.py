@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import pydantic
 
+from agentnode.replay.default import stamps
 from agentnode.replay.marks import SCALARS, digest
 
 _CODE_CHARS: Final = 4
@@ -63,6 +64,19 @@ class Code:
     def shape(self) -> str:
         """Like `behavior`, but it also ignores the names of captured variables."""
         return _shape(self._code)
+
+    @functools.cached_property
+    def syntax(self) -> str:
+        """Like `behavior`, but the same in every version of Python, or "" if it is unknown."""
+        return stamps.syntax_of_function(self._code)
+
+    @functools.cached_property
+    def stamp(self) -> str:
+        return stamps.stamp_of(self.syntax)
+
+    @property
+    def file(self) -> str:
+        return self._code.co_filename
 
     def place_of(self, function: FunctionType) -> str:
         """Return the mark of a lambda that this function defines, or "". Its parts stand for the
@@ -120,10 +134,19 @@ class Code:
         found = self._frames.get(offset)
         if found is None:
             # The compiler duplicates `finally` blocks, so the offset itself would be too exact.
-            line, _, *columns = next(islice(self._code.co_positions(), offset // 2, None))
-            where = f"{(line or 0) - self._code.co_firstlineno}{columns}"
-            found = self._frames[offset] = self.layout + digest(where, _FRAME_CHARS - _CODE_CHARS)
+            position = next(islice(self._code.co_positions(), offset // 2, None))
+            found = self._frames[offset] = self.layout + self._position_part(position)
         return found
+
+    @functools.cached_property
+    def positions(self) -> frozenset[str]:
+        """What can follow its `layout` in a site. This depends on the source, not on bytecode."""
+        return frozenset(map(self._position_part, set(self._code.co_positions())))
+
+    def _position_part(self, position: tuple[int | None, ...]) -> str:
+        line, _, *columns = position
+        where = f"{(line or 0) - self._code.co_firstlineno}{columns}"
+        return digest(where, _FRAME_CHARS - _CODE_CHARS)
 
 
 _codes: dict[int, Code] = {}
@@ -209,6 +232,12 @@ def stable_part(branch: str) -> str:
 def outermost_code(site: str) -> str:
     """Return the `layout` of the outermost function of a site."""
     return site[:_CODE_CHARS]
+
+
+def frames_of(site: str) -> list[tuple[str, str]]:
+    """Return the `layout` of each function of a site, with one of its `positions`."""
+    frames = (site[at : at + _FRAME_CHARS] for at in range(0, len(site), _FRAME_CHARS))
+    return [(one[:_CODE_CHARS], one[_CODE_CHARS:]) for one in frames]
 
 
 def differ_in_unchanged_code(site: str, other: str) -> bool:

@@ -16,14 +16,16 @@ from agentnode.replay.default.arguments import (
     captured_values,
     has_own_key,
 )
-from agentnode.replay.default.hints import Describer
+from agentnode.replay.default.hints import Describer, code_of
 from agentnode.replay.default.program import Program
 from agentnode.replay.functions import inner_function, is_of_application
 from agentnode.replay.marks import (
     AFTER_SAVE,
     ATOMIC,
     IN_LOOP,
+    LAMBDA_STAMP,
     PAID,
+    PROGRAM_STAMP,
     UNNAMED,
     Hints,
     Marks,
@@ -101,13 +103,16 @@ class Marker:
         is_step = call.kind is Kind.STEP and not call.named
         is_concurrent = is_step and not (self._branches.thread or self._branches.alone)
         deploy = ("", "") if is_step and self.is_deploy_marked else self.deploy
-        values, place = call.target, ""
+        values, place, flags = call.target, "", self._flags(call)
+        if deploy[0] and self.program is not None:
+            flags += PROGRAM_STAMP + self.program.stamp
         function = inner_function(call.function)
         is_nested = type(function) is FunctionType and "<" in function.__qualname__
         if is_nested and not call.target and is_of_application(call):
             values = captured_mark(captured_values(function, self.shared))
             if function.__name__ == "<lambda>":
                 place = next(filter(None, (one.place_of(function) for one in origin.callers)), "")
+                flags += LAMBDA_STAMP + code_of(function.__code__, function.__globals__).stamp
         is_bare = call.kind is Kind.WAIT or call.identity.startswith(_VALUES)
         if is_bare and not call.named and origin.callers:  # nothing else tells these apart
             place = origin.callers[0].target_of(origin.site)
@@ -118,7 +123,7 @@ class Marker:
                 scope_mark(origin.inside),
                 self.checkpoint,
                 *deploy,
-                self._flags(call),
+                flags,
                 values,
                 place,
                 function="" if call.kind is Kind.WAIT else name,

@@ -2,12 +2,15 @@
 
 Each call is counted within several groups, from those that share all its hints to those that share
 only its identity. An entry stores these counts. The entry with equal hints and an equal count is
-the call's own. Failing that, the wider groups are tried, in which order decides."""
+the call's own. Failing that, the wider groups are tried, in which order decides. An entry with the
+same branch and bound object comes first among those, because it survives a change of the code."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from functools import cached_property
+from itertools import chain
 from typing import Final, NamedTuple
 
 from agentnode.base.ports import ClaimedTask, JournalState
@@ -37,6 +40,17 @@ def groups_of(address: Address) -> tuple[Hashable, ...]:
     )
 
 
+def _without_code(address: Address) -> tuple[Hashable, ...]:
+    """Return wider groups that do not depend on bytecode, each with the count of the nearest stored
+    group. The last one replaces the groups with a site after a change of Python."""
+    who, hints, counts = address[:3], address.hints, address.counts
+    return (
+        (who, "branch", hints.branch, hints.state, counts[1]),
+        (who, "object", stable_part(hints.branch), hints.state, counts[1]),
+        (who, "order", stable_part(hints.branch), counts[2]),
+    )
+
+
 class Request(NamedTuple):
     """A call that has been counted. `callers` are the user's functions on the stack."""
 
@@ -45,18 +59,32 @@ class Request(NamedTuple):
     callers: Sequence[Code]
 
 
+class Knowledge:
+    """What change detection knows about recorded calls. This base class serves runs without it."""
+
+    def may_answer(self, slot: Slot, own: Hints) -> bool:
+        """Return whether a call with these hints may have what a slot has recorded."""
+        return True
+
+    def is_same_function(self, slot: Slot, own: Hints) -> bool:
+        return slot.address.hints.function == own.function
+
+    def is_recompiled(self, slot: Slot) -> bool:
+        """Return whether another version of Python has recorded a call."""
+        return False
+
+
 class Matcher:
-    """Assigns slots to the calls of one run. `is_of_another_branch` says whether recorded hints
-    describe a branch of this run other than the given one. `may_answer` can veto a slot."""
+    """Assigns slots to the calls of one run. `is_of_another_branch` is `Branches.is_another`."""
 
     def __init__(
         self,
         history: History,
         claim: ClaimedTask,
-        is_of_another_branch: Callable[[Hints, str], bool],
-        may_answer: Callable[[Slot, Hints], bool],
+        is_of_another_branch: Callable[[Hints, str, bool], bool],
+        knowledge: Knowledge,
     ) -> None:
-        self._may_answer = may_answer
+        self._knowledge, self._may_answer = knowledge, knowledge.may_answer
         self._history = history
         self._claim = claim
         self._is_of_another_branch = is_of_another_branch
@@ -70,8 +98,10 @@ class Matcher:
         self._highest: dict[Hashable, int] = defaultdict(int)  # count, by identity
         if claim.handover is not None and (found := address_in(claim.handover.wait_key)):
             history.slot(found[0])
+        self._recorded: list[Slot] = []  # those without a key
         for slot in _current_slots(history):
             address = slot.address
+            self._recorded += () if address.named else (slot,)
             groups = groups_of(address)
             for at in zip(groups, address.counts, strict=True):
                 self._index.setdefault(at, []).append(slot)
@@ -115,14 +145,14 @@ class Matcher:
         """Return the slot that the order of the calls selects, or a new one."""
         call, address, _ = request
         branch, conflict = address.hints.branch, False
-        for at in zip(groups_of(address), address.counts, strict=True):
-            for slot in self._index.get(at, ()):
-                if slot.taken or self._is_of_another_branch(slot.address.hints, branch):
-                    continue
-                if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
-                    conflict = conflict or self._must_be_replayed(slot)
-                elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
-                    return self._adopt(slot, request)
+        for slot in self._candidates(address):
+            is_recompiled = self._knowledge.is_recompiled(slot)
+            if self._is_of_another_branch(slot.address.hints, branch, is_recompiled):
+                continue
+            if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
+                conflict = conflict or self._must_be_replayed(slot)
+            elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
+                return self._adopt(slot, request)
         if conflict:
             raise ReplayError(
                 f"{call} was recorded at another line of the same code, so the handler took a "
@@ -130,6 +160,32 @@ class Matcher:
                 "steps, or give the call a key="
             )
         return self._new(request)
+
+    def _candidates(self, address: Address) -> Iterator[Slot]:
+        """Yield the slots that no call has taken and order may select, the likeliest first."""
+        counted = zip(groups_of(address), address.counts, strict=True)
+        usual = [self._index.get(at, ()) for at in counted]
+        alike = (
+            slot
+            for at in _without_code(address)
+            for slot in self._index_without_code.get(at, ())
+            if not (
+                slot.taken or differ_in_unchanged_code(slot.address.hints.site, address.hints.site)
+            )
+        )
+        return (slot for slot in chain(*usual[:2], alike, *usual[2:]) if not slot.taken)
+
+    @cached_property
+    def _index_without_code(self) -> dict[Hashable, list[Slot]]:
+        index = defaultdict(list)
+        for slot in sorted(self._recorded, key=lambda one: one.address.counts[-1]):
+            address, is_recompiled = slot.address, self._knowledge.is_recompiled(slot)
+            # Order suffices outside branches. A lambda without a place could pass for any other.
+            is_known = marks_in(address.hints.marks).place or "<lambda>" not in address.identity
+            if is_recompiled or (address.hints.branch and is_known):
+                for at in _without_code(address)[: None if is_recompiled else -1]:
+                    index[at].append(slot)
+        return index
 
     def _may_be_own(self, slot: Slot, request: Request) -> bool:
         recorded, own = slot.address.hints, request.address.hints
@@ -146,7 +202,9 @@ class Matcher:
                 return True  # it is still pending
             if found is None or found.entry.state is JournalState.TIMED_OUT:
                 return False  # its deadline may be that of another wait
-        return recorded[1:4] == own[1:4] or not self._observed_at(slot)
+        is_same = (recorded.branch, recorded.state) == (own.branch, own.state)
+        is_same = is_same and self._knowledge.is_same_function(slot, own)
+        return is_same or not self._observed_at(slot)
 
     def _observed_at(self, slot: Slot) -> int:
         found = slot.failure or self._history.outcome(slot)

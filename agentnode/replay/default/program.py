@@ -20,7 +20,8 @@ from pathlib import Path
 from types import CodeType, CoroutineType, FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
-from agentnode.replay.default.hints import code_of
+from agentnode.replay.default import stamps
+from agentnode.replay.default.hints import Code, code_of, frames_of
 from agentnode.replay.marks import digest
 
 _OWN_PACKAGES: Final = ("agentnode", "coord")
@@ -87,23 +88,53 @@ class Program:
     def mark(self) -> str:
         """Changes with the functions that the handler uses, the definitions that they use in its
         file, and the version. It ignores comments, formatting and other handlers."""
-        code = getattr(inspect.unwrap(self._handler), "__code__", None)
-        used = _used_definitions(self._text, self.fixed.names, code.co_firstlineno if code else 0)
+        used = self._used(self.fixed, ast.dump)
         return digest(f"{self._version}{sorted(self.fixed.behaviors)}{used}", 5)
+
+    @cached_property
+    def stamp(self) -> str:
+        """Like `mark`, but comparable between versions of Python. It is "" without a source."""
+        reach = Reach(self, follows_data=False, follows_annotations=False).add(self._handler)
+        functions = sorted({one.syntax for one in reach.codes} - {""})
+        used = self._used(reach, stamps.syntax)
+        return stamps.stamp_of(self._text and f"{self._version}{functions}{used}")
+
+    def has_other_bytecode(self, sites: Iterable[str]) -> bool:
+        """Return whether another version of Python has recorded these sites, given that the
+        handler's file is unchanged: they have positions in its functions, but not their layouts."""
+        file = self._code and self._code.co_filename
+        codes = [one for one in self.fixed.codes if one.file == file and self._text]
+        frames = [frame for site in sites for frame in frames_of(site)]
+        layouts, positions = {one for one, _ in frames}, {one for _, one in frames}
+        is_known = any(one.layout in layouts for one in codes)
+        return not is_known and any(one.positions & positions for one in codes)
+
+    @property
+    def _code(self) -> CodeType | None:
+        return getattr(inspect.unwrap(self._handler), "__code__", None)
+
+    def _used(self, reach: Reach, dump: Callable[[ast.AST], str]) -> list[str]:
+        line = self._code.co_firstlineno if self._code else 0
+        return _used_definitions(self._text, reach.names, line, dump)
 
 
 class Reach:
     """What some code can reach. `names` are its identifiers and the names of its functions, and
-    `words` also has its short texts. `behaviors` are the digests of its functions. `resumable` are
-    the generators and special methods among those, which can run without being named again."""
+    `words` also has its short texts. `behaviors` are the digests of its functions, the `codes`.
+    `resumable` are the generators and special methods among those, which can run without being
+    named again."""
 
-    def __init__(self, program: Program, *, follows_data: bool = True) -> None:
+    def __init__(
+        self, program: Program, *, follows_data: bool = True, follows_annotations: bool = True
+    ) -> None:
         self.names: set[str] = set()
         self.words: set[str] = set()
+        self.codes: list[Code] = []
         self.behaviors: set[str] = set()
         self.objects: dict[int, object] = {}  # by their IDs, which this keeps valid
         self.resumable: list[FunctionType] = []
         self._program, self._follows_data = program, follows_data
+        self._follows_annotations = follows_annotations  # a function of its class from Python 3.14
         self._attributes: dict[str, list[object]] = defaultdict(list)  # until code names them
         self._todo: list[object] = []
 
@@ -149,7 +180,8 @@ class Reach:
 
     def _add_function(self, code: CodeType, *scopes: Mapping[str, Any]) -> None:
         self._name(code.co_name)
-        self.behaviors.add(code_of(code, scopes[-1]).behavior)
+        self.codes.append(found := code_of(code, scopes[-1]))
+        self.behaviors.add(found.behavior)
         self.add_code((*code.co_names, *code.co_freevars), code.co_consts, *scopes)
 
     def _follow(self, value: Any) -> None:
@@ -174,6 +206,8 @@ class Reach:
 
     def _follow_function(self, function: FunctionType) -> None:
         code, names = function.__code__, function.__globals__
+        if code.co_name == "__annotate__" and not self._follows_annotations:
+            return
         self._name(function.__name__)
         self._todo.append(vars(function).get("__wrapped__"))
         if not self._program.is_application(str(names.get("__name__")), code.co_filename):
@@ -227,7 +261,9 @@ class Reach:
             (self._todo if is_named else self._attributes[name]).append(member)
 
 
-def _used_definitions(text: str, names: set[str], handler_line: int) -> list[str]:
+def _used_definitions(
+    text: str, names: set[str], handler_line: int, dump: Callable[[ast.AST], str]
+) -> list[str]:
     """Return the normalized text of the definitions in a file that these names lead to."""
     try:
         statements = list(_definitions(_parsed(text).body, handler_line))
@@ -239,7 +275,7 @@ def _used_definitions(text: str, names: set[str], handler_line: int) -> list[str
     todo, used = list(names), set[str]()
     while todo:
         for statement in defining.pop(todo.pop(), ()):
-            used.add(ast.dump(statement))
+            used.add(dump(statement))
             todo += [one.id for one in ast.walk(statement) if isinstance(one, ast.Name)]
     return sorted(used)
 

@@ -28,7 +28,7 @@ from agentnode.replay.default.changes.rounds import DROPPED_OUTPUT, STALE_ROUND,
 from agentnode.replay.default.failed_children import handled_children, unhandled_failures
 from agentnode.replay.default.hints import Describer
 from agentnode.replay.default.marking import Marker
-from agentnode.replay.default.matching import Matcher, Request
+from agentnode.replay.default.matching import Knowledge, Matcher, Request
 from agentnode.replay.default.reused_keys import ReusedKeys
 from agentnode.replay.history import BACKOFF_KEY, History, failure_id
 from agentnode.replay.marks import Hints, marks_in
@@ -58,9 +58,8 @@ class DefaultRun(Run):
 
     @cached_property
     def _matcher(self) -> Matcher:
-        is_another, guard = self.branches.is_another, self.guard
-        may_answer = (lambda *_: True) if guard is None else guard.readings.may_answer
-        return Matcher(self.history, self.held.claim, is_another, may_answer)
+        knowledge = Knowledge() if self.guard is None else self.guard.readings
+        return Matcher(self.history, self.held.claim, self.branches.is_another, knowledge)
 
     # ---- beginning and end
 

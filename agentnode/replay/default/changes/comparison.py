@@ -268,7 +268,7 @@ class Comparison:
         """Return whether the same line of the same program makes the call."""
         own = visit.slot.hints or visit.slot.address.hints
         is_same_line = not differ_in_unchanged_code(fact.hints.site, visit.origin.site)
-        is_same_function = fact.hints.function == own.function
+        is_same_function = self._past.is_same_function(fact.slot, own)
         return is_same_line and is_same_function and not self.is_redeployed(fact, visit)
 
     def _may_be_nested(self, fact: Fact, visit: Visit) -> bool:

@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
 from agentnode.replay.calls import APPROVAL, CHILD, Call, Kind, is_decision
+from agentnode.replay.default.changes.deploys import Deploys
 from agentnode.replay.default.changes.verifier import Record, Role
 from agentnode.replay.default.reused_keys import is_derived
 from agentnode.replay.history import Aside, History
@@ -98,25 +99,13 @@ class _Path(Protocol):
 
 
 class FactReader:
-    """`running` has the marks `source` and `code` of the present run."""
+    """Reads the calls of a path, and adds them to `deploys`."""
 
-    def __init__(
-        self, path: _Path, history: History, claim: ClaimedTask, running: tuple[str, str]
-    ) -> None:
-        self._path, self._history, self._claim, self._running = path, history, claim, running
+    def __init__(self, path: _Path, history: History, claim: ClaimedTask, deploys: Deploys) -> None:
+        self._path, self._history, self._claim, self._deploys = path, history, claim, deploys
         self.deployed = "", ""  # the marks that the next step without any would inherit
-        self._deploys: dict[str, tuple[str, str]] = {}  # of each call
         self._dropped = history.dropped_calls()
         self._dropped_scopes = set(map(scope_mark, self._dropped))
-
-    def is_edited(self, call: str) -> bool:
-        """Return whether other code has recorded a call."""
-        source, code = self._deploys.get(call, ("", ""))
-        return code != self._running[1] if code else source not in ("", self._running[0])
-
-    def is_marked(self, call: str) -> bool:
-        """Return whether a call was recorded with the marks that came after release 0.4.0."""
-        return bool(self._deploys.get(call, ("", ""))[1])
 
     def read(self) -> dict[str, Fact]:
         """Return the facts by their calls."""
@@ -125,22 +114,23 @@ class FactReader:
             for entry, _, address, _ in self._path.calls
             if address and not address.named and (marks := marks_in(address.hints.marks)).source
         }
-        facts: dict[str, Fact] = {}
+        found: dict[str, tuple[Slot, JournalEntry]] = {}
         for entry, call, address, note in self._path.calls:
             self.deployed = deploys.get(entry.fencing_token, self.deployed)
-            self._deploys.setdefault(call, self.deployed)
-            if note not in (Note.NONE, Note.PENDING):
-                continue
-            if (slot := self._slot_of(entry, call, address)) is not None:
-                facts[call] = self._fact(call, slot, entry)
+            hints = Hints() if address is None else address.hints
+            is_call = note in (Note.NONE, Note.PENDING)
+            if is_call and (slot := self._slot_of(entry, call, address)) is not None:
+                found[call], hints = (slot, entry), slot.address.hints
+            self._deploys.add(call, hints, self.deployed)
         left = self._claim.handover
         if left is not None and left.wait_key:  # the cluster keeps this wait outside the journal
             key, hint = split_key(left.wait_key)
             entry = JournalEntry(0, JournalState.TIMED_OUT, key, b"", 0, 0, 0, "", 0, hint=hint)
             call, address, _ = call_of(entry, self._history)
-            if call not in facts and (slot := self._slot_of(entry, call, address)) is not None:
-                facts[call] = self._fact(call, slot, entry)
-        return facts
+            if call not in found and (slot := self._slot_of(entry, call, address)) is not None:
+                found[call] = slot, entry
+                self._deploys.add(call, slot.address.hints, ("", ""))
+        return {call: self._fact(call, *one) for call, one in found.items()}
 
     def _slot_of(self, entry: JournalEntry, call: str, address: Address | None) -> Slot | None:
         """Return the slot of an entry that a replay should reach, or else None."""
@@ -185,8 +175,6 @@ class FactReader:
     def _fact(self, call: str, slot: Slot, entry: JournalEntry) -> Fact:
         history, address = self._history, slot.address
         marks = marks_in(address.hints.marks)
-        if marks.source:
-            self._deploys[call] = marks.source, marks.code
         if entry.marks and not address.named:
             ended = marks_in(hints_in(entry.marks).marks)
             marks = marks._replace(flags=marks.flags + ended.flags, arguments=ended.arguments)
@@ -207,7 +195,7 @@ class FactReader:
             role=role,
             has_key=address.named and not is_derived(slot.key),
             is_paid=PAID in marks.flags,
-            is_edited=self.is_edited(call),
+            is_edited=self._deploys.is_edited(call),
             is_retried=is_retried,
             is_optional=self._follows_failure(call, slot, position, role, is_retried),
             is_excused=call in self._path.off_path or (is_copied and not is_binding),
@@ -215,8 +203,8 @@ class FactReader:
             entry=entry,
             function=function,
             marks=marks,
-            source=self._deploys.get(call, ("", ""))[0],
-            code=self._deploys.get(call, ("", ""))[1],
+            source=self._deploys.of(call)[0],
+            code=self._deploys.of(call)[1],
             has_outcome=has_outcome,
             is_granted=None if answer is None else _is_granted(answer),
         )

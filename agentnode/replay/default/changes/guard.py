@@ -65,7 +65,7 @@ class Guard:
 
     def __init__(self, run: _Run, entries: Sequence[JournalEntry]) -> None:
         self._run, marker = run, run.marker
-        self.past = past = Past(entries, run.history, run.held.claim, (marker.source, marker.code))
+        self.past = past = Past(entries, run.history, run.held.claim, marker.deploy, marker.program)
         behaviors = () if marker.program is None else marker.program.fixed.behaviors
         self._comparison = Comparison(past, run.history, run.branches, behaviors)
         self._keeps = Keeps(past, self._comparison, marker.source)

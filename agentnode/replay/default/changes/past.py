@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from agentnode.base.ports import ClaimedTask, Handover, JournalEntry, JournalState
 from agentnode.replay.calls import Kind
+from agentnode.replay.default.changes.deploys import Deploys
 from agentnode.replay.default.changes.facts import (
     Fact,
     FactReader,
@@ -27,14 +28,19 @@ from agentnode.replay.default.changes.facts import (
     is_commitment,
 )
 from agentnode.replay.default.changes.verifier import Role
+from agentnode.replay.default.hints import stable_part
+from agentnode.replay.default.program import Program
+from agentnode.replay.default.stamps import has_same_syntax
 from agentnode.replay.history import PATH_KEY, Aside, History
 from agentnode.replay.marks import (
     AFTER_SAVE,
     IN_LOOP,
+    LAMBDA_STAMP,
+    Hints,
     checkpoint_mark,
     marks_in,
 )
-from agentnode.replay.slots import Note, address_in, shortened
+from agentnode.replay.slots import Note, Slot, address_in, shortened
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
 
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
@@ -52,6 +58,7 @@ class Past:
         history: History,
         claim: ClaimedTask,
         running: tuple[str, str] = ("", ""),
+        program: Program | None = None,
     ) -> None:
         self.entries, self.code = entries, running[1]
         self.calls = [(entry, *call_of(entry, history)) for entry in entries]
@@ -84,13 +91,10 @@ class Past:
         self.finish_line = max(in_order, default=0)
 
         self.checkpoint = checkpoint_mark(claim.checkpoint)
-        reader = FactReader(self, history, claim, running)
+        self.deploys = Deploys(running, program)
+        reader = FactReader(self, history, claim, self.deploys)
         self.facts = reader.read()
-        self.deployed, self.is_edited, self.is_marked = (
-            reader.deployed,
-            reader.is_edited,
-            reader.is_marked,
-        )
+        self.deployed = reader.deployed
         self._open: dict[str, list[Fact]] = defaultdict(list)  # by scope, newest first
         for fact in sorted(self.facts.values(), key=lambda one: -one.position):
             if fact.is_open and fact.slot.address.kind is not Kind.WAIT:
@@ -104,6 +108,22 @@ class Past:
         """The marks of the checkpoints under which calls were recorded."""
         addresses = (address for _, _, address, _ in self.calls if address is not None)
         return {marks_in(one.hints.marks).checkpoint for one in addresses}
+
+    def is_same_function(self, slot: Slot, own: Hints) -> bool:
+        """Return whether a call with these hints has the function of a recorded one of its name."""
+        recorded = slot.address.hints
+        if not self.deploys.is_recompiled(slot.scope):
+            return recorded.function == own.function
+        old, new = marks_in(recorded.marks), marks_in(own.marks)
+        if old.lambda_stamp:
+            return has_same_syntax(old.lambda_stamp, new.lambda_stamp)
+        if LAMBDA_STAMP not in new.flags:
+            return True
+        # Only their order pairs lambdas without stamps, so the run must be on the recorded path.
+        found = slot.failure or self._history.outcome(slot)
+        if self.deploys.is_edited(slot.scope) or (found and self._history.is_abandoned(found[0])):
+            return False
+        return _circumstances(recorded) == _circumstances(own)
 
     def skip_to_checkpoint(self) -> None:
         """Stop expecting the calls that the handler may skip, now that it knows its checkpoint:
@@ -243,6 +263,13 @@ class Past:
         timers = (slot for slot in history.slots.values() if slot.deadline_ms is not None)
         is_sleeping = any(not (one.failure or history.outcome(one)) for one in timers)
         return not is_sleeping or any(history.signals.values())
+
+
+def _circumstances(hints: Hints) -> tuple[object, ...]:
+    """Return what the hints say about the call of a lambda without depending on bytecode."""
+    marks = marks_in(hints.marks)
+    round_ = marks.checkpoint, AFTER_SAVE in marks.flags
+    return stable_part(hints.branch), hints.cleanup, marks.values, marks.place[:1], round_
 
 
 def _still_open(facts: list[Fact], until: float) -> Iterator[Fact]:

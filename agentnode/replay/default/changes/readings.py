@@ -20,6 +20,7 @@ from agentnode.replay.default.changes.parking import Change
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Likeness, Match, Role, Verdict
 from agentnode.replay.default.hints import is_same_lambda
+from agentnode.replay.default.matching import Knowledge
 from agentnode.replay.default.program import Program
 from agentnode.replay.default.reused_keys import is_derived
 from agentnode.replay.history import History
@@ -27,7 +28,7 @@ from agentnode.replay.marks import Hints, marks_in
 from agentnode.replay.slots import Slot
 
 
-class Readings:
+class Readings(Knowledge):
     """The readings of one run."""
 
     def __init__(
@@ -54,17 +55,23 @@ class Readings:
             return True
         old, new = marks_in(recorded.marks), marks_in(own.marks)
         is_swapped = old.place != new.place and (slot.address.identity, new.place) in self._targets
-        is_only_edit = recorded.function not in self._bodies
+        is_only_edit = recorded.function not in self._bodies and not self.is_recompiled(slot)
+        is_marked = past.deploys.is_marked(slot.scope)
         return verifier.may_answer(
             Match(
-                may_differ=past.is_edited(slot.scope) or self._has_diverged,
-                has_same_values=not is_swapped
-                and (old.values == new.values or not past.is_marked(slot.scope)),
-                has_same_body=recorded.function == own.function or not past.is_marked(slot.scope),
+                may_differ=past.deploys.is_edited(slot.scope) or self._has_diverged,
+                has_same_values=not is_swapped and (old.values == new.values or not is_marked),
+                has_same_body=self.is_same_function(slot, own) or not is_marked,
                 is_only_edit=is_only_edit
                 and (not old.place or is_same_lambda(old.place, new.place)),
             )
         )
+
+    def is_same_function(self, slot: Slot, own: Hints) -> bool:
+        return self._past.is_same_function(slot, own)
+
+    def is_recompiled(self, slot: Slot) -> bool:
+        return self._past.deploys.is_recompiled(slot.scope)
 
     @cached_property
     def _targets(self) -> set[tuple[str, str]]:
