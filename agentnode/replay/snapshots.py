@@ -36,6 +36,9 @@ _TEXTS: Final[dict[type, tuple[Callable[[Any], Any], Callable[[Any], Any]]]] = {
 }
 _READERS: Final = {kind.__name__: read for kind, (_, read) in _TEXTS.items()}
 
+OMITTED: Final[dict[str, Any]] = {"object": [None, {}]}
+"""The snapshot of a value of which nothing is recorded."""
+
 Lost = Callable[[str], NoReturn]
 """Called when the handler uses something that could not be recorded."""
 

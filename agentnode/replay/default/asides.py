@@ -13,6 +13,7 @@ from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.replay import snapshots
 from agentnode.replay.blocking import busy_branches
 from agentnode.replay.calls import Call, Kind
+from agentnode.replay.default import flow
 from agentnode.replay.default.arguments import captured_values, public_attributes
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.marking import Marker
@@ -32,6 +33,7 @@ from agentnode.replay.history import Aside, History
 from agentnode.replay.marks import hints_text
 from agentnode.replay.order import Order
 from agentnode.replay.slots import WAITS_LEVEL, Slot
+from coord.client.serializer.environment import is_from_environment
 
 _MAX_BRANCHES = 256
 _CAPTURED = "captured "  # begins the name of a captured value
@@ -62,7 +64,8 @@ def before_call(run: _Run, call: Call, slot: Slot, *, is_command: bool) -> list[
         found = history.asides.get(Aside.GENERATED.key(slot, recorded.entry.fencing_token))
         values = [] if found is None else json.loads(found.outcome)
         for (model, name), (recorded_name, data) in zip(call.generated, values, strict=False):
-            if name == recorded_name and snapshots.is_complete(data):
+            is_secret = is_from_environment(getattr(model, name))  # release 0.5.0 recorded those
+            if name == recorded_name and snapshots.is_complete(data) and not is_secret:
                 vars(model)[name] = snapshots.restore(data, name, run.lost)
                 run.warn_once(
                     "generated",
@@ -70,10 +73,16 @@ def before_call(run: _Run, call: Call, slot: Slot, *, is_command: bool) -> list[
                     " code that reads it earlier sees a new one: use ctx.uuid() or ctx.now()",
                 )
     elif call.generated and run.held.claim.feature_level >= WAITS_LEVEL:
-        values = [[name, snapshots.snapshot(getattr(one, name))] for one, name in call.generated]
+        values = [
+            [name, _snapshot_unless_secret(getattr(one, name))] for one, name in call.generated
+        ]
         token = run.held.claim.fencing_token
         items.append(Aside.GENERATED.item(slot, json.dumps(values).encode(), token))
     return items
+
+
+def _snapshot_unless_secret(value: object) -> Any:
+    return snapshots.OMITTED if is_from_environment(value) else snapshots.snapshot(value)
 
 
 class Given:
@@ -133,11 +142,20 @@ class Given:
                 f" {error}. Return the new value instead"
             )
             # Only reading a captured variable is common, and another branch may be the writer.
-            is_doubtful = is_captured and isinstance(error, UnstorableError)
-            if not (is_doubtful or isinstance(error, OverwrittenError)):
+            is_unstorable = isinstance(error, UnstorableError)
+            is_harmless = is_unstorable and (is_captured or not self._may_be_read(name))
+            if not (is_harmless or isinstance(error, OverwrittenError)):
                 return text
             self._run.warn_once("arguments", text)
         return ""
+
+    def _may_be_read(self, name: str) -> bool:
+        """Return whether the code that follows the call may still use one of its arguments."""
+        program, branches = self._run.marker.program, self._run.branches
+        if program is None or (branches.thread and not branches.is_sequential):
+            return True
+        ahead = flow.ahead_of(program, branches, flow.stack_of(branches))
+        return ahead is None or not self._containers.ids_in(name).isdisjoint(ahead.objects)
 
     def _present_name(self, name: str) -> str:
         """An edit may have renamed the only container that the function captures."""

@@ -10,7 +10,7 @@ that are missing, and sets a key only if that still has the value that the step 
 from __future__ import annotations
 
 import json
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from itertools import islice, takewhile
 from operator import is_
@@ -19,6 +19,7 @@ from typing import Any, Final
 from agentnode.errors import PermanentError
 from agentnode.replay import snapshots
 from agentnode.replay.default.arguments import plain_text
+from agentnode.replay.default.redaction import redacted, with_secrets
 from agentnode.replay.identities import has_fields
 from agentnode.replay.marks import digest
 from agentnode.replay.outcomes import decode_outcome, encode_outcome
@@ -28,6 +29,8 @@ _MAX_CONTAINERS: Final = 256  # for each value
 _MAX_CHILDREN: Final = 64  # the last ones of a container, which are the likeliest to change
 _OTHER_DATA: Final = "it is now given other data"
 _ABSENT: Final = object()
+# Begins a change that has a secret. Workers of release 0.5.0 cannot read this item, so they park.
+_REDACTED: Final = [0, [["redacted", []]]]
 SEPARATOR: Final = "\0"  # between the parts of a path
 
 
@@ -49,6 +52,7 @@ class Containers:
 
     def __init__(self, values: Mapping[str, Any], shared: Container[int]) -> None:
         self._found: dict[str, tuple[Any, Any]] = {}
+        self._holders: dict[str, set[int]] = defaultdict(set)
         seen = set[int]()
         for name, root in values.items():
             todo, left = deque([(name, root)]), _MAX_CONTAINERS
@@ -64,6 +68,7 @@ class Containers:
                         value,
                         dict(value) if isinstance(value, dict) else value.copy(),
                     )
+                    self._holders[name].add(at)
                     left -= 1
                 todo += [(f"{path}{SEPARATOR}{key}", one) for key, one in _children(value)]
 
@@ -71,6 +76,10 @@ class Containers:
     def roots(self) -> list[str]:
         """The names of the values that are containers themselves."""
         return [path for path in self._found if SEPARATOR not in path]
+
+    def ids_in(self, name: str) -> set[int]:
+        """Return the IDs of the containers and models in a value."""
+        return self._holders[name]
 
     @property
     def changed(self) -> list[str]:
@@ -86,6 +95,8 @@ class Containers:
                 change: Any = _change(now, old, known)
             except (TypeError, ValueError, RuntimeError, PermanentError) as error:
                 change = f"it added a value that is not plain data ({error})"
+            if (parts := redacted(change)) is not None:
+                change = [*_REDACTED, parts]
             listed.append([path, _kind_of(now), len(old), len(now), change])
         return json.dumps(listed).encode()
 
@@ -111,6 +122,9 @@ class Containers:
             if len(now) != after or (before == after and not _differ(now, old)):
                 raise UnstorableError(change)
             return  # something else has made the change
+        if change[:2] == _REDACTED:
+            self._apply_one(path, kind, before, after, with_secrets(change[2]))
+            return
         items = [self._restored(one, old) for one in change[1]]
         if kind == "list":
             _change_list(now, old, before, change[0], items)

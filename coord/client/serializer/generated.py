@@ -20,6 +20,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from coord.client.serializer.doubts import doubt
+from coord.client.serializer.environment import is_from_environment
 from coord.client.serializer.plain import has_secret, is_record, parts_of, to_json
 
 EMPTY_FACTORIES: Final = (list, dict, set, frozenset, tuple)
@@ -68,7 +69,8 @@ class Factory:
         if not (is_secret := has_secret(value)):
             with suppress(Exception):  # a user's validator or `==` may raise anything
                 record = [kind, json.loads(self._type(kind).write_json(value))]
-                if self.read(record, lambda: value) == value:
+                is_secret = is_from_environment(record[1])
+                if not is_secret and self.read(record, lambda: value) == value:
                     return record
         if is_record(value):
             parts = {name: self._field(value, name).written(one) for name, one in parts_of(value)}

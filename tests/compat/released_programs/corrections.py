@@ -36,7 +36,6 @@ _STOPPED = {
         "effect_alerts_about_first_failure_only",
         "same_effect_twice_with_new_token",
     ),
-    "a step's change of an argument cannot be replayed": ("step_stores_object_in_dict",),
 }
 
 # These finish, but with another ledger than their authors expect.

@@ -385,16 +385,56 @@ async def test_concurrent_steps_and_their_handler_may_share_a_list(deploys):
     assert await deploys.result() == ["step 1", "branch 1", "step 2", "branch 2"]
 
 
-async def test_a_change_that_cannot_be_recorded_parks_the_replay(deploys):
-    def connect(pool):
-        pool.append(Client())
+def connect(pool):
+    pool["open"].append(Client())
+    return "connected"
 
-    async def body(ctx):
-        await ctx.step(connect, [])
-        await ctx.sleep(1_000)
 
+async def reads_the_argument(ctx):
+    await ctx.step(connect, pool := {"open": []})
+    await ctx.sleep(1_000)
+    return len(pool["open"])
+
+
+async def reads_a_part(ctx):
+    await asyncio.gather(ctx.step(connect, {"open": (clients := [])}))
+    await ctx.sleep(1_000)
+    return len(clients)
+
+
+def reads_in_the_caller(ctx):
+    def prepare(given):
+        ctx.step(connect, given)
+
+    prepare(pool := {"open": []})
+    ctx.sleep(1_000)
+    return len(pool["open"])
+
+
+@pytest.mark.parametrize("body", [reads_the_argument, reads_a_part, reads_in_the_caller])
+async def test_a_change_that_cannot_be_recorded_parks_a_replay_that_may_read_it(deploys, body):
     await deploys.deploy(body)
     assert "step 'connect' changed its argument 'pool'" in await deploys.parked()
+
+
+async def reads_nothing(ctx):
+    pool = {"open": []}
+    status = await ctx.step(connect, pool)
+    await ctx.sleep(1_000)
+    return status
+
+
+def reads_nothing_in_a_thread(ctx):
+    status = ctx.step(connect, {"open": []})
+    ctx.sleep(1_000)
+    return status
+
+
+@pytest.mark.parametrize("body", [reads_nothing, reads_nothing_in_a_thread])
+async def test_a_step_may_leave_an_object_in_data_that_is_not_read_again(deploys, warned, body):
+    await deploys.deploy(body)
+    assert await deploys.result() == "connected"
+    assert warned("step 'connect' changed its argument 'pool'") == 1
 
 
 async def test_a_replay_leaves_data_alone_that_outlives_the_run(deploys):

@@ -1,0 +1,44 @@
+"""Secrets in the environment of this process, which the SDK must not store on its own initiative.
+
+A variable counts as a secret if its name says so, or if it holds a URL with a password."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from typing import Final
+
+_SECRET_NAME: Final = re.compile(
+    r"KEY|TOKEN|SECRET|PASSW|PASSPHRASE|CREDENTIAL|WEBHOOK|COOKIE|CONNECTION_STRING"
+    r"|(^|_)(AUTH|AUTHORIZATION|BEARER|DSN|PASS|PAT|SK)(_|$)|_PWD$",
+    re.IGNORECASE,
+)
+_LOCATION_NAME: Final = re.compile(r"_(FILE|PATH|DIR|SOCK)$", re.IGNORECASE)
+_URL_WITH_PASSWORD: Final = re.compile(r"://[^/@:]*:[^/@]+@")
+_ORDINARY: Final = re.compile(r"[A-Za-z]{0,15}|[\d.]+")  # it may appear in any text by chance
+_MIN_CHARS: Final = 8
+
+
+def secret_variables() -> dict[str, str]:
+    """Return the values of the variables that hold secrets, by name."""
+    return {name: value for name, value in os.environ.items() if _is_secret(name, value)}
+
+
+def is_from_environment(value: object) -> bool:
+    """Return whether a generated default, given as JSON data or bytes, contains a secret or equals
+    any variable. Its factory then reads it again in every process."""
+    value = value.decode(errors="replace") if isinstance(value, bytes) else value
+    if not isinstance(value, str | list | dict):
+        return False
+    if isinstance(value, str) and len(value) >= _MIN_CHARS and value in os.environ.values():
+        return True
+    text = json.dumps(value)
+    return any(json.dumps(one)[1:-1] in text for one in secret_variables().values())
+
+
+def _is_secret(name: str, value: str) -> bool:
+    if len(value) < _MIN_CHARS or _ORDINARY.fullmatch(value):
+        return False
+    is_named = _SECRET_NAME.search(name) and not _LOCATION_NAME.search(name)
+    return bool(is_named or _URL_WITH_PASSWORD.search(value))

@@ -1,0 +1,109 @@
+"""The SDK does not copy a secret from a worker's environment into a journal."""
+
+import os
+
+import pytest
+from pydantic import BaseModel, Field
+
+from agentnode import Agent, Context
+from coord.client.serializer.environment import secret_variables
+from tests.support.deploys import Deploys
+
+OLD, NEW = 'old"0123456789', "new\\0123456789"
+
+
+def read_token():
+    return os.environ["SHOP_TOKEN"]
+
+
+class Account(BaseModel):
+    header: str = Field(default_factory=lambda: f"Bearer {read_token()}")
+
+
+@pytest.fixture
+async def run(cluster, monkeypatch):
+    monkeypatch.setenv("SHOP_TOKEN", OLD)
+    return Deploys(cluster)
+
+
+async def stored(cluster, task):
+    return b"".join(one.outcome for one in await cluster.client.journal.read(task.task_id))
+
+
+async def generated_field(ctx):
+    await ctx.step(bool, account := Account())
+    await ctx.wait("approved")
+    return account.header
+
+
+async def changed_dict(ctx):
+    def log_in(headers):
+        headers["Authorization"] = f"Bearer {read_token()}"
+
+    await ctx.step(log_in, headers := {})
+    await ctx.wait("approved")
+    return headers["Authorization"]
+
+
+async def added_model(ctx):
+    accounts = []
+    await ctx.step(lambda: accounts.append(Account()))
+    await ctx.wait("approved")
+    return accounts[0].header
+
+
+@pytest.mark.parametrize("body", [generated_field, changed_dict, added_model])
+async def test_a_secret_is_not_recorded_and_can_be_rotated(cluster, run, monkeypatch, body):
+    await run.deploy(body)
+    assert b"0123456789" not in await stored(cluster, run.task)
+    monkeypatch.setenv("SHOP_TOKEN", NEW)
+    await run.signal()
+    assert await run.result() == f"Bearer {NEW}"
+
+
+async def test_a_worker_without_the_variable_parks_the_run(run, monkeypatch):
+    await run.deploy(changed_dict)
+    monkeypatch.delenv("SHOP_TOKEN")
+    await run.signal()
+    assert "the environment variable SHOP_TOKEN is not set" in await run.parked()
+
+
+async def test_a_default_of_a_signal_is_not_recorded_whatever_its_variable(cluster, monkeypatch):
+    class Login(BaseModel):
+        code: str = Field(default_factory=lambda: os.environ["SHOP_LOGIN"])
+
+    agent = Agent()
+
+    @agent.task()
+    async def work(ctx: Context) -> str:
+        login = await ctx.wait("login", returns=Login)
+        await ctx.wait("go")
+        return login.code
+
+    monkeypatch.setenv("SHOP_LOGIN", OLD)
+    cluster.work(agent)
+    task = await work.submit()
+    await task.signal("login", {})
+    await cluster.advance(5)
+    assert b"0123456789" not in await stored(cluster, task)
+    monkeypatch.setenv("SHOP_LOGIN", NEW)
+    await task.signal("go")
+    assert await task.result() == NEW
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "is_secret"),
+    [
+        ("OPENAI_API_KEY", "sk-0123456789", True),
+        ("GITHUB_PAT", "ghp_0123456789", True),
+        ("DATABASE_URL", "postgresql://app:hunter2@db/app", True),
+        ("DATABASE_URL", "postgresql://db:5432/app", False),
+        ("MODEL", "gpt-5-mini", False),
+        ("TOKEN_FILE", "/run/token.txt", False),
+        ("MAX_TOKENS", "10000000", False),
+        ("POSTGRES_PASSWORD", "postgres", False),
+    ],
+)
+def test_which_variables_are_secrets(monkeypatch, name, value, is_secret):
+    monkeypatch.setenv(name, value)
+    assert (name in secret_variables()) is is_secret
